@@ -85,6 +85,9 @@ class Clients:
             raise Refused(error.name, getattr(part, "error_message", ""))
         return response
 
+    def new_call(self) -> GrpcCall:
+        return GrpcCall(self.node, self._context)
+
     def grpc(self, name: str, /, *requests: dict[str, Any], **fields: Any) -> Any:
         """Return the response to `fields`, or the responses to a stream of `requests`."""
         self.used.add(name)
@@ -96,7 +99,7 @@ class Clients:
         async def call() -> Any:
             is_unary = method.type is MethodType.UNARY
             argument = method.parse(request_of(**fields).SerializeToString()) if is_unary else stream
-            return await method.call(GrpcCall(self.node, self._context), await _parsed(argument))
+            return await method.call(self.new_call(), await _parsed(argument))
 
         try:
             last = self.run(call())

@@ -113,7 +113,8 @@ def test_an_earlier_share_group_gets_errors_and_keeps_its_progress(clients, capl
     for call in "PeekQueue", "PurgeQueue":
         with pytest.raises(Refused, match=CAUSE):
             clients.grpc(call, queue="old")
-    assert not clients.grpc("DescribeQueue", queue="old").queue.counts.ready
+    (described,) = clients.grpc("DescribeQueue", queue="old").queue.partitions
+    assert "has tiered storage" in described.error.message
 
     stage.wait(60)
     assert start_offset(clients, "old") == 1

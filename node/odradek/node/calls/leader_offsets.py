@@ -25,7 +25,9 @@ async def look_up(
 
     def ask(leader: int, request: ListOffsetsRequest) -> Awaitable[ListOffsetsResponse]:
         request.include_ids = include_ids
-        return call.ports.router.attempt(call.context, request, look_up_deadline_s(call), to=leader)
+        deadline_s = look_up_deadline_s(call)
+        partition_requests.limit_searches(request, deadline_s)
+        return call.ports.router.attempt(call.context, request, deadline_s, to=leader)
 
     return await partition_requests.list_offsets(ask, call.ports.image(), timestamps)
 

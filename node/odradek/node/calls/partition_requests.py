@@ -10,7 +10,7 @@ from typing import Final, TypeVar, cast
 from odradek.common.slices import Steps, later, release, run
 from odradek.node.dataplane.fetch import DISK_GRACE_MS
 from odradek.node.metadata.image import NO_LEADER, MetadataImage
-from odradek.node.requests.router import NoAnswerError
+from odradek.node.requests.router import NoAnswerError, after
 from odradek.node.runtime.memory_limit import SMALL_BYTES, MemoryClaim
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
@@ -28,6 +28,8 @@ FEW: Final = 8
 """So many steps over partitions run without a pause, because they are not worth a time slice."""
 READ_BYTES_MAX: Final = 4 * 1024 * 1024
 """The most bytes read from a log without yielding. A response of the usual size needs one read, and no second copy."""
+_STORE_PART: Final = 0.75
+"""The share of a request's time for which its leader may wait for tiered storage."""
 
 AskedOffset = ListOffsetsRequest.ListOffsetsPartition
 ListedOffset = ListOffsetsResponse.ListOffsetsPartitionResponse
@@ -39,6 +41,14 @@ def drained(items: list[T]) -> Iterator[T]:
     items.reverse()
     while items:
         yield items.pop()
+
+
+def limit_searches(request: ListOffsetsRequest, deadline_s: float) -> None:
+    """Have the leader answer before the deadline, also if the store of tiered partitions does not.
+
+    Otherwise the request would fail as a whole, and the leader would pass for silent."""
+    wait_ms = int(_STORE_PART * 1000 * (deadline_s - after(0)))
+    request.timeout_ms = min(max(1, wait_ms), 2**31 - 1)
 
 
 async def list_offsets(

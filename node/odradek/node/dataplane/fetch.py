@@ -58,6 +58,8 @@ log = logging.getLogger(__name__)
 SESSION_EVICTION_MS_MIN: Final = 120_000
 DISK_GRACE_MS: Final = 2_000
 """How long past `max_wait_ms` a Fetch waits for the disk. It is then answered with the records that are cached."""
+REMOTE_ERROR_MS: Final = 500
+"""How long a Fetch holds back an error of tiered storage at most. No event tells it when the store is back."""
 LATE_MS: Final = 5
 """The extra wait of a consumer's Fetch before version 11, for which an empty batch also counts as 0 of `min_bytes`.
 Without both, kafka-go resets to offset 1 if it receives only an empty batch before its own wait is over."""
@@ -285,6 +287,8 @@ class FetchOperation(FetchParams):
                 self._finish()
             elif self._is_open and not self._is_parked:
                 self._park()
+            if self.has_remote_error and self._is_open and not self._is_due:
+                self._shorten_wait()
         except Exception:  # no memory for a read or a response, or a bug: other requests still get answers
             log.exception("a fetch request failed")
             self._fail(ErrorCode.UNKNOWN_SERVER_ERROR)
@@ -465,6 +469,11 @@ class FetchOperation(FetchParams):
             wait_ms = fetches.parked_followers.add(self.replica_id, self.expire, wait_ms, self._started_ms)
         fetches.deadlines.add(self, self._started_ms + wait_ms)
         fetches.timer.schedule(self._started_ms + wait_ms)
+
+    def _shorten_wait(self) -> None:
+        due_ms = self._fetches.timer.monotonic_ms() + REMOTE_ERROR_MS
+        if self._fetches.deadlines.advance(self, due_ms):
+            self._fetches.timer.schedule(due_ms)
 
     def on_change(self, partition: LocalPartition, change: int) -> bool:
         """Note a change for a request without a session."""

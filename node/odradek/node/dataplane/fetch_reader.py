@@ -79,6 +79,7 @@ class FetchParams:
     disk_waits_left: int = DISK_WAITS_MAX
     skips_cold: bool = False
     remote_room: int = REMOTE_BYTES_MAX
+    has_remote_error: bool = False
     view_waiters: ViewWaiters | None = None
     """Where the request waits for `__consumer_offsets` to change, if it reads that."""
 
@@ -365,6 +366,7 @@ class FetchReader:
             read.is_loading = True
             return read
         if isinstance(found, ErrorCode):
+            fetch.has_remote_error = True
             return PartitionRead(read.asked, found, keeps_waiting=True)
         if len(found.records) == HEADER_SIZE and found.end_offset < read.end_offset:
             read.behind_gap = found.end_offset

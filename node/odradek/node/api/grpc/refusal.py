@@ -143,7 +143,7 @@ _MESSAGES: Final[Mapping[ErrorCode, str]] = {
     _E.NOT_COORDINATOR: "the coordinator has moved",
     _E.FENCED_LEADER_EPOCH: "the leader epoch is older than the partition's",
     _E.UNKNOWN_LEADER_EPOCH: "the leader epoch is newer than what this node knows",
-    _E.KAFKA_STORAGE_ERROR: "the log directory of the partition is offline",
+    _E.KAFKA_STORAGE_ERROR: "the log directory of the partition is offline, or its tiered storage does not answer",
     _E.CLUSTER_AUTHORIZATION_FAILED: "the ACLs of the cluster do not allow this",
     _E.TOPIC_AUTHORIZATION_FAILED: "the ACLs of the topic do not allow this",
     _E.GROUP_AUTHORIZATION_FAILED: "the ACLs of the group do not allow this",

@@ -133,6 +133,7 @@ async def _run_rounds(
     async def ask(leader: int, request: ListOffsetsRequest) -> ListOffsetsResponse:
         if after(0) >= stop_s:
             raise NoAnswerError(ErrorCode.REQUEST_TIMED_OUT, "no time is left for more partitions")
+        partition_requests.limit_searches(request, deadline_s)
         return await router.attempt(context, request, deadline_s, to=leader)
 
     def leader_of(topic: str, index: int) -> int | None:

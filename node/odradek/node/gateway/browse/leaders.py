@@ -2,7 +2,8 @@
 
 All calls of a node take turns at each leader. That bounds their memory, and the work that begins in one iteration of
 the event loop. It also keeps a busy node from taking its own queue for a leader that does not answer. ListOffsets has
-a queue of its own, so that a tail without new records does not wait for the scans of searches.
+a queue of its own, so that a tail without new records does not wait for the scans of searches. So have
+the requests that may wait for tiered storage, so that a slow store holds up no other topic.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ from odradek.node.calls.partition_requests import (
     ListedOffset,
     ask_leaders,
     fetch_within_limit,
+    limit_searches,
 )
 from odradek.node.dataplane.fetch_reader import FIRST_WITH_TOPIC_IDS
 from odradek.node.gateway.browse.cursor import PageCursor
@@ -39,6 +41,8 @@ TIMEOUT_S: Final = 1.5
 """How long a leader may hold up the partitions of other leaders."""
 FETCH_TIMEOUT_S: Final = 10.0
 """How long a leader may take for a Fetch. A batch may have many megabytes, and the leader has just answered."""
+TIERED_SEARCH_S: Final = 6.0
+"""How long the searches of a page in a tiered topic may take together. Each may need two requests to the store."""
 TURNS_AT_ONCE: Final = 2
 FETCH_BYTES_MAX: Final = 2 * 1024 * 1024
 _TIMES_MAX: Final = 10
@@ -60,7 +64,7 @@ class _Gate:
         self.failed_s = -math.inf
 
 
-_gates: WeakValueDictionary[tuple[Router, int, type[Message]], _Gate] = WeakValueDictionary()
+_gates: WeakValueDictionary[tuple[Router, int, type[Message], bool], _Gate] = WeakValueDictionary()
 
 
 class Leaders:
@@ -75,7 +79,10 @@ class Leaders:
         current: Callable[[], TopicImage | None],
         isolation_level: int,
         give_up_s: float,
+        *,
+        is_tiered: bool,
     ) -> None:
+        self._is_tiered = is_tiered
         self._router = router
         self._node_id = node_id
         self._context = context
@@ -104,9 +111,14 @@ class Leaders:
             for one in cursors
         )
 
+        may_need_store = self._is_tiered and (timestamp >= 0 or batch_at is not None)
+        searched_s = min(after(TIERED_SEARCH_S), self.give_up_s)
+        timeout_s = TIERED_SEARCH_S if may_need_store else TIMEOUT_S
+
         async def ask(leader: int, request: ListOffsetsRequest) -> ListOffsetsResponse:
-            async with self._turn(leader, request):
-                return await self._ask(leader, request, TIMEOUT_S)
+            async with self._turn(leader, request, may_need_store=may_need_store):
+                limit_searches(request, searched_s)
+                return await self._ask(leader, request, timeout_s)
 
         most = _TIMES_MAX if timestamp >= 0 else SEARCHES_MAX if batch_at else PARTITIONS_MAX
         return await ask_leaders(
@@ -129,7 +141,7 @@ class Leaders:
         request = await self._request(offsets, partition_bytes, _SHORT_WAIT_MS)
         request.include_outcomes = True
         try:
-            async with self._turn(leader, request):
+            async with self._turn(leader, request, may_need_store=self._is_tiered):
                 await use(_answers(offsets, await fetch_within_limit(ask, request, claim, _FETCHED_COPIES)))
         except NoAnswerError:
             await use(_answers(offsets, _NO_ANSWER))
@@ -175,9 +187,10 @@ class Leaders:
         )
 
     @asynccontextmanager
-    async def _turn(self, leader: int, request: Message) -> AsyncIterator[None]:
+    async def _turn(self, leader: int, request: Message, *, may_need_store: bool) -> AsyncIterator[None]:
         """Wait for a turn at the leader. Raises NoAnswerError if that fails another call meanwhile."""
-        gate, came_s = _gates.setdefault((self._router, leader, type(request)), _Gate()), after(0)
+        gate = _gates.setdefault((self._router, leader, type(request), may_need_store), _Gate())
+        came_s = after(0)
         async with gate.turns:
             if gate.failed_s > came_s:
                 raise NoAnswerError(ErrorCode.NETWORK_EXCEPTION, f"node {leader} does not answer")

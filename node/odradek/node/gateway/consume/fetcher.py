@@ -10,6 +10,7 @@ from odradek.common.slices import Steps
 from odradek.node.calls.consuming import RECORD_COPIES, RETRY_PAUSE_S, WAIT_MS
 from odradek.node.calls.partition_requests import fetch_within_limit
 from odradek.node.controller.controller import Controller
+from odradek.node.dataplane.fetch import DISK_GRACE_MS
 from odradek.node.dataplane.fetch_session import SESSIONLESS_EPOCH
 from odradek.node.gateway.consume.progress import Progress
 from odradek.node.gateway.consume.subscription import TopicPartition
@@ -20,7 +21,7 @@ from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
 from odradek.proto.kafka.messages.fetch import FetchRequest, FetchResponse
 
-TIMEOUT_S: Final = WAIT_MS / 1000 + 2
+TIMEOUT_S: Final = (WAIT_MS + DISK_GRACE_MS) / 1000 + 2
 
 
 class InFlightFetch(NamedTuple):

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from odradek.common.slices import Steps, collect, run
 from odradek.node.calls.consuming import REQUEST_TIMEOUT_S, RETRY_PAUSE_S, ConsumeError
-from odradek.node.calls.partition_requests import PARTITIONS_MAX, ListedOffset, list_offsets
+from odradek.node.calls.partition_requests import PARTITIONS_MAX, ListedOffset, limit_searches, list_offsets
 from odradek.node.controller.controller import Controller
 from odradek.node.gateway.consume.commits import Committer
 from odradek.node.gateway.consume.new_partitions import AddedPartitions
@@ -228,7 +228,8 @@ class PositionFinder:
             for key, listed in found.items():
                 if _must_retry(listed):
                     if after(0) > deadline:
-                        message = f"the leader of partition {key[1]} of topic {key[0]} does not answer"
+                        part = "storage" if listed.error_code == ErrorCode.KAFKA_STORAGE_ERROR else "leader"
+                        message = f"the {part} of partition {key[1]} of topic {key[0]} does not answer"
                         raise ConsumeError(ErrorCode(listed.error_code), message)
                 elif listed.offset < 0:  # no record is that new
                     wanted[key] = LATEST
@@ -243,8 +244,10 @@ class PositionFinder:
         self, timestamps: Iterable[tuple[TopicPartition, int]]
     ) -> dict[TopicPartition, ListedOffset]:
         def ask(_leader: int, request: ListOffsetsRequest) -> Awaitable[ListOffsetsResponse]:
+            deadline_s = after(REQUEST_TIMEOUT_S)
+            limit_searches(request, deadline_s)
             # Without the leader's id, so that the attempt ends when a frozen leader is replaced.
-            return self._router.attempt(self._context, request, after(REQUEST_TIMEOUT_S))
+            return self._router.attempt(self._context, request, deadline_s)
 
         return await list_offsets(ask, self._controller.image, timestamps, self._subscription.isolation_level)
 

@@ -14,7 +14,8 @@ from odradek.node.api.grpc.queues.amqp_descriptions import describe_amqp
 from odradek.node.api.grpc.queues.aws_descriptions import add_move_task, describe_sqs, sqs_queue_of
 from odradek.node.api.grpc.refusal import StatusError, check, error_message, refused
 from odradek.node.controller.features import SHARE_VERSION
-from odradek.node.metadata.image import ResourceType
+from odradek.node.metadata import guards
+from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.queues.catalog.lookup import offsets_by_topic, patterns_of, queue_exists, settings_of
 from odradek.node.queues.limits.rule import NO_LIMIT, LengthLimit
@@ -165,7 +166,7 @@ def _fill(call: GrpcCall, reported: _Reported, queue: pb.Queue) -> Steps[None]:
             _add_limit(queue, settings.length_limit)
     for topic in sorted({*bindings, *(one.topic_name for one in topics if one.topic_name)}):
         queue.topics.add(topic=topic, bindings=bindings.get(topic))
-    yield from _add_partitions(queue, topics, call.node.wall_ms())
+    yield from _add_partitions(call.node.image, queue, topics, call.node.wall_ms())
     members = [one for one in all_members if not has_ended_with_node(call.node.image, one.member_id)]
     yield from _add_workers(queue, members)
     yield from describe_amqp(call, queue)
@@ -181,6 +182,7 @@ def _add_limit(queue: pb.Queue, limit: LengthLimit) -> None:
 
 
 def _add_partitions(
+    image: MetadataImage,
     queue: pb.Queue,
     topics: list[DescribeShareGroupOffsetsResponse.DescribeShareGroupOffsetsResponseTopic],
     now_ms: int,
@@ -194,6 +196,9 @@ def _add_partitions(
             partition = queue.partitions.add(
                 topic=topic.topic_name, partition=one.partition_index, start_offset=start
             )
+            if refusal := guards.share_reading(image, topic.topic_name):
+                partition.error.MergeFrom(error_message(*refusal))
+                continue
             if not one.counts:
                 error = one.error_code or (one.start_offset >= 0 and ErrorCode.LEADER_NOT_AVAILABLE)
                 if error:

@@ -19,6 +19,7 @@ from odradek.node.calls.partition_requests import (
     ask_leaders,
     drained,
     fetch_within_limit,
+    limit_searches,
 )
 from odradek.node.gateway.publish import INTERNAL_TOPIC
 from odradek.node.metadata.awaited_topics import awaited_configs
@@ -320,6 +321,7 @@ async def list_offsets(call: GrpcCall, request: pb.ListOffsetsRequest) -> pb.Lis
     silent: set[int] = set()
     asks_leaders = request.ask_leaders or call.is_for_other_leader
     for asked in drained(requests):
+        limit_searches(asked, call.give_up_s)
         response = await (_from_leaders(call, asked, silent) if asks_leaders else call.handle_locally(asked))
         adding = add_results(response)
         await (later(adding) if requests else run(adding))  # yield, even if each request is short
@@ -343,11 +345,13 @@ async def _from_leaders(call: GrpcCall, request: ListOffsetsRequest, silent: set
 
     async def ask(leader: int, part: ListOffsetsRequest) -> ListOffsetsResponse:
         if leader == node.node_id:
+            limit_searches(part, call.give_up_s)
             return await call.handle_locally(part)
         if leader in silent:
             raise NoAnswerError(ErrorCode.NETWORK_EXCEPTION, f"node {leader} does not answer")
         silent.add(leader)
         deadline = min(after(LEADER_TIMEOUT_S), call.give_up_s)
+        limit_searches(part, deadline)
         response = await node.router.attempt(call.context, part, deadline, to=leader)
         silent.remove(leader)
         return response

@@ -68,7 +68,14 @@ async def serve(call: GrpcCall, request: pb.ReadRecordsRequest) -> pb.ReadRecord
         await node.router.catch_up()
         topic, bookmark = await run(_start_of(request, current()))
     leaders = Leaders(
-        node.router, node.node_id, call.context, topic, current, selection.is_committed, call.give_up_s
+        node.router,
+        node.node_id,
+        call.context,
+        topic,
+        current,
+        selection.is_committed,
+        call.give_up_s,
+        is_tiered=node.image.is_tiered(name),
     )
     selection = _with_decoder(call, selection)
     limit = min(request.limit or PAGE_SIZE, PAGE_SIZE_MAX)

@@ -34,6 +34,7 @@ from odradek.storage.log.region import Region, RegionGoneError
 _PARTITIONS_PER_STEP = 64
 _READ_AT_ONCE_BYTES_MAX = 64 * 1024
 _FIRST_WITH_LOG_START = 5
+_FIRST_WITH_STORAGE_ERROR = 6
 _FIRST_WITH_SESSIONS = 7
 _FIRST_FLEXIBLE = 12
 _FIRST_WITH_LEADER_HINTS = 16
@@ -114,6 +115,8 @@ def _fill(
             preferred_read_replica=read.preferred_read_replica,
             records=cast(Buffer, read.records),  # the encoder passes a Region on by its length
         )
+        if read.error is ErrorCode.KAFKA_STORAGE_ERROR and done.version < _FIRST_WITH_STORAGE_ERROR:
+            answer.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER  # an error that such a client retries
         topics[-1].partitions.append(answer)
         if done.request.include_outcomes:
             answer.aborted_transactions = aborted

@@ -38,7 +38,10 @@ _FIRST_VERSION: Final = {_MAX_TIMESTAMP: 7, _EARLIEST_LOCAL: 8, _LATEST_TIERED: 
 _READ_COMMITTED: Final = 1
 _NEVER_TRUNCATED: Final = 2**63 - 1
 _REMOTE_SEARCH_S: Final = 10.0
-"""How long a request waits for tiered storage. The partitions that have no result by then get a retriable error."""
+"""How long a request waits for tiered storage at most. Partitions without a result by then get KAFKA_STORAGE_ERROR.
+
+Kafka says REQUEST_TIMED_OUT (KIP-1075). librdkafka repeats a search after that, but then succeeds with the offset -1 of
+its first attempt, which stands for the end of the partition."""
 _Listed = ListOffsetsResponse.ListOffsetsPartitionResponse
 
 
@@ -77,7 +80,10 @@ def list_offsets(
             response.topics[-1].partitions.append(listed)
             yield
         yield
-    return _completed(node, response, in_view, searches) if in_view or searches else response
+    if not (in_view or searches):
+        return response
+    wait_s = min(request.timeout_ms / 1000, _REMOTE_SEARCH_S) if request.timeout_ms > 0 else _REMOTE_SEARCH_S
+    return _completed(node, response, in_view, searches, wait_s)
 
 
 class _TieredLookup(NamedTuple):
@@ -97,10 +103,11 @@ async def _completed(
     response: ListOffsetsResponse,
     in_view: list[tuple[_Listed, int]],
     searches: list[_TieredLookup],
+    wait_s: float,
 ) -> ListOffsetsResponse:
     """Complete the response with the partitions that need another node or the store, all at the same time."""
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(_REMOTE_SEARCH_S):
+        async with asyncio.timeout(wait_s):
             await asyncio.gather(*map(_run_search, searches))
     await _look_up_in_view(node, in_view)
     return response
