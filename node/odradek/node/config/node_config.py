@@ -544,9 +544,21 @@ def _without_last_slash(directory: str) -> str:
 
 
 def _store_url(text: str) -> str:
-    if not text or ":" in text:
-        return text.rstrip("/")
-    return os.path.abspath(os.path.expanduser(text))
+    """Return the URL of a bucket or an absolute folder. It is stored and shown, so it may have no secret."""
+    if not text:
+        return ""
+    refused = "odradek.remote.storage.url must be a folder or s3://BUCKET/PREFIX"
+    is_folder = os.path.isabs(text) or ":" not in text.partition("/")[0]
+    if not is_folder and re.search("[@?]", text):
+        advice = "keys belong in the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+        raise ConfigError(f"{refused}, without a user, a password or a query: {advice}")
+    if text.startswith(("'", '"')):
+        raise ConfigError(f"{refused}, but is {text}")
+    if is_folder:
+        return os.path.abspath(os.path.expanduser(text))
+    if not text.lower().startswith("s3://"):
+        raise ConfigError(f"{refused}, but is {text}: AWS_ENDPOINT_URL_S3 names another server than Amazon's")
+    return text.rstrip("/")
 
 
 def check_dynamic(name: str, text: str, *, per_broker: bool) -> None:
