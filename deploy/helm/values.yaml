@@ -85,6 +85,15 @@ backup:
   resources:
     requests: {cpu: 100m, memory: 256Mi}
 
+tieredStorage:
+  # s3://BUCKET/PREFIX, for the old records of topics with remote.storage.enable. It cannot be changed while one exists.
+  url: ""
+  # A secret whose entries become variables of the brokers, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. For a
+  # cloud role, use `serviceAccount` instead.
+  secretName: ""
+  # Further variables, such as AWS_REGION and AWS_ENDPOINT_URL.
+  env: {}
+
 storage:
   size: 10Gi
   # Empty means the default class.
@@ -104,7 +113,7 @@ serviceAccount:
   # Without either of these, the pods have the namespace's default account. `name` alone names one that exists.
   create: false
   name: ""
-  # For the account that the chart creates, such as a cloud role with which `odradek backup` reaches a bucket.
+  # For the account that the chart creates, such as a cloud role for the bucket of `tieredStorage`.
   annotations: {}
 
 # The `broker.rack` of each broker, by one of these.

@@ -15,6 +15,16 @@ Helm changes or deletes a ConfigMap at once. Kubernetes would expand $(NAME) in 
     {{- include "odradek.properties" . | trim | replace "$" "$$" | nindent 4 }}
 {{- end }}
 
+{{/* The variables of a broker for `tieredStorage`, without those of its secret. */}}
+{{- define "odradek.storeVariables" -}}
+{{- with (.Values.tieredStorage).url }}
+- {name: KAFKA_ODRADEK_REMOTE_STORAGE_URL, value: {{ replace "$" "$$" . | quote }}}
+{{- end }}
+{{- range $variable, $value := (.Values.tieredStorage).env }}
+- {name: {{ quote $variable }}, value: {{ $value | replace "$" "$$" | quote }}}
+{{- end }}
+{{- end }}
+
 {{- define "odradek.secretMounts" -}}
 {{- if .Values.tls.secretName }}
 - {name: tls, mountPath: /etc/odradek/tls, readOnly: true}

@@ -32,6 +32,12 @@
 {{- if hasKey .Values.settings "odradek.aws.listener" -}}
 {{- fail "the chart decides odradek.aws.listener: remove it from settings, and set aws.enabled=true" -}}
 {{- end -}}
+{{- if hasKey .Values.settings "odradek.remote.storage.url" -}}
+{{- fail "the chart decides odradek.remote.storage.url: remove it from settings, and set tieredStorage.url" -}}
+{{- end -}}
+{{- if and (or (.Values.tieredStorage).secretName (.Values.tieredStorage).env) (not .Values.tieredStorage.url) -}}
+{{- fail "tieredStorage.secretName and tieredStorage.env need tieredStorage.url" -}}
+{{- end -}}
 {{- if and (.Values.definitions).configMapName (.Values.definitions).secretName -}}
 {{- fail "give only one of definitions.configMapName and definitions.secretName" -}}
 {{- end -}}

@@ -135,6 +135,10 @@ spec:
               exec odradek start --config /tmp/server.properties "$@" \
                 --set node.id="$id" --set process.roles="$roles" --set advertised.listeners="$advertised" \
                 --set listeners="$(echo "$advertised" | sed "s/$POD_HOST//g")"
+          {{- with and $isBroker ($.Values.tieredStorage).secretName }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
           env:
             {{- include "odradek.settingsVariable" $ | nindent 12 }}
             - name: POD_NAME
@@ -151,6 +155,9 @@ spec:
             {{- end }}
             {{- if $hasDefinitions }}
             - {name: KAFKA_ODRADEK_DEFINITIONS, value: /etc/odradek/definitions}
+            {{- end }}
+            {{- with include "odradek.storeVariables" $ }}
+            {{- trim . | nindent 12 }}
             {{- end }}
             # For `kubectl exec POD -- odradek ...`.
             - {name: ODRADEK_SERVER, value: "$(POD_HOST):50051"}

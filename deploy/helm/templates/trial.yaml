@@ -56,6 +56,10 @@ spec:
                 --set listeners="$listeners" --set advertised.listeners="$listeners" \
                 --set controller.quorum.bootstrap.servers= --set controller.quorum.voters=0@127.0.0.1:9093 &
               ) | grep -q .
+          {{- with (.Values.tieredStorage).secretName }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
           env:
             {{- include "odradek.settingsVariable" . | nindent 12 }}
             - {name: KAFKA_ODRADEK_GRPC_LISTENER, value: "127.0.0.1:50051"}
@@ -65,6 +69,9 @@ spec:
             {{- end }}
             {{- if (.Values.aws).enabled }}
             - {name: KAFKA_ODRADEK_AWS_LISTENER, value: "127.0.0.1:9324"}
+            {{- end }}
+            {{- with include "odradek.storeVariables" . }}
+            {{- trim . | nindent 12 }}
             {{- end }}
           # Not those of a broker, for which the machines may have no room. Some namespaces require limits.
           resources:

@@ -28,6 +28,9 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 RECOVERY = ("ConfigMap", "odradek-recovery")
 MONITORED = {"serviceMonitor": {"enabled": True}}
 AMQP = {"amqp": {"enabled": True}}
+TIERED = {
+    "tieredStorage": {"url": "s3://records/$a", "secretName": "keys", "env": {"AWS_REGION": "eu-west-1"}}
+}
 SEPARATE = {"separateRoles": True}
 ALONE = {"replicas": 1, "voters": 1, "settings": {"default.replication.factor": 1, "min.insync.replicas": 1}}
 ZONES = {"serviceAccount": {"create": True}, "rack": {"nodeLabel": "topology.kubernetes.io/zone"}}
@@ -54,7 +57,9 @@ def namespaces():
 
 
 @pytest.mark.parametrize(
-    "values", [{}, ALONE, SEPARATE | SECURED | MONITORED | ZONES | AMQP], ids=["default", "alone", "all"]
+    "values",
+    [{}, ALONE, SEPARATE | SECURED | MONITORED | ZONES | AMQP | TIERED],
+    ids=["default", "alone", "all"],
 )
 def test_lint(values):
     done = helm("lint", "--strict", CHART, values=values)
@@ -73,6 +78,9 @@ def test_lint(values):
         ({"settings": {"odradek.amqp.listener": ":5672"}}, "set amqp.enabled=true"),
         (SECURED | {"aws": {"enabled": True}}, "needs auth.tokenSecretKey"),
         ({"settings": {"odradek.aws.listener": ":9324"}}, "set aws.enabled=true"),
+        ({"settings": {"odradek.remote.storage.url": "s3://records"}}, "set tieredStorage.url"),
+        ({"tieredStorage": {"url": "/var/lib/store"}}, "tieredStorage"),
+        ({"tieredStorage": {"secretName": "keys"}}, "need tieredStorage.url"),
         (SECURED | {"settings": {"super.users": "User:a"}}, "the chart decides super.users"),
         ({"settings": {"log": {"retention": {"hours": 1}}}}, "settings"),
         ({"rack": ZONES["rack"]}, "needs serviceAccount"),
@@ -99,6 +107,20 @@ def test_the_secret_of_access_keys_is_read_from_the_secret_of_the_passwords():
         == "${dir:/etc/odradek/users:token.secret}"
     )
     assert setting not in settings_of(pods_of(rendered(SECURED))["odradek-0"])
+
+
+def test_the_brokers_and_the_trial_get_the_store_and_its_keys_but_no_controller():
+    objects = rendered(SEPARATE | TIERED)
+    pods = pods_of(objects)
+    for pod in pods["odradek-0"], trial_of(objects):
+        variables = variables_of("odradek-0", pod)
+        assert variables["KAFKA_ODRADEK_REMOTE_STORAGE_URL"] == "s3://records/$a"
+        assert variables["AWS_REGION"] == "eu-west-1"
+        assert pod["spec"]["containers"][0]["envFrom"] == [{"secretRef": {"name": "keys"}}]
+    without = pods_of(
+        rendered(SEPARATE | {"tieredStorage": None})
+    )  # as with --reuse-values from an earlier chart
+    assert pods["odradek-controller-0"] == without["odradek-controller-0"]
 
 
 def test_settings_reach_the_node_as_given_and_restart_the_pods():
