@@ -14,6 +14,7 @@ OTHERS = {
     "fifo-failover": "fifo_failover",
     "machines": "machine_faults",
     "scale": "scale.suite",
+    "tiers": "tiers.suite",
     "page": "report",
 }
 

@@ -13,6 +13,8 @@ from tests.support.processes.clusters import Cluster
 ODRADEK, KAFKA, FLUSHING, OTHER = "Odradek", "Kafka", "Syncing Kafka", "Other checkout"
 """The columns of the tables. Both of Kafka's are measured on the same processes."""
 NATS, RABBITMQ = "NATS", "RabbitMQ"
+OF_THE_RATE = "of the rate"
+"""The unit of one rate divided by another."""
 
 
 class Line(NamedTuple):
@@ -31,7 +33,7 @@ class Line(NamedTuple):
 
     @property
     def more_is_better(self):
-        return self.unit.endswith("/s")
+        return self.unit.endswith("/s") or self.unit == OF_THE_RATE
 
 
 class Runs(Enum):

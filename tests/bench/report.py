@@ -183,6 +183,15 @@ message. Figures are medians of {rounds} alternating rounds. The
 {facts}
 {tables}
 """
+_TIERS = """
+Each system has one node, and the same size of segments. Kafka ships no plug-in for tiered storage, so it runs with that
+of its own tests, which copies segments to a folder. Unlike Odradek, it syncs neither its log nor these copies. The
+stores are on the same disk as the logs, and are read from the page cache. Figures are medians of {rounds} alternating
+rounds, and those marked † are from one. The [method](benchmark-method.md#tiered-storage) has the loads.
+
+{facts}
+{tables}
+"""
 OWN_SECTIONS = {
     "amqp": ("\n## AMQP and Celery\n", _AMQP, amqp.SCENARIOS),
     "many": ("\n## Many queues\n", _MANY, many_queues.SCENARIOS),
@@ -195,6 +204,7 @@ OWN_SECTIONS = {
     "migrate": ("\n## Moving in from Kafka\n", _MIGRATE, ()),
     "standby": ("\n## Backups and a standby\n", _STANDBY, ()),
     "scale": ("\n## More cores and more brokers\n", _SCALE, ()),
+    "tiers": ("\n## Tiered storage\n", _TIERS, ()),
 }
 """By name, in the order of the page: the heading, the text and the scenarios."""
 
