@@ -79,7 +79,9 @@ class RemoteStore(Protocol):
 
     async def read_part(self, name: str, position: int, size: int) -> bytes: ...
     async def write(self, name: str, data: bytes | bytearray) -> None:
-        """Make or replace an object. A write that has failed or was cancelled may still complete later."""
+        """Make or replace an object. A write that has failed or was cancelled may still complete later.
+
+        After a success the caller overwrites `data`, unless a view of it is left."""
 
     async def delete(self, name: str) -> None: ...
     async def sizes(self, folder: str) -> dict[str, int]:

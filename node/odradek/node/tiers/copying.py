@@ -62,16 +62,16 @@ def waiting_segment(partition: LocalPartition, tier: TierImage) -> Segment | Non
     return local.segments[local.segments.number_of(start)]
 
 
-def copy_segment(log: PartitionLog, segment: Segment, start: int, bytes_max: int) -> Steps[Copy]:
-    """Copy a segment from `start` on, until the object has `bytes_max`. Raises SegmentCopyError or DiskError.
+def copy_segment(log: PartitionLog, segment: Segment, start: int, bytes_max: int, buffer: bytearray) -> Steps[Copy]:
+    """Copy a segment from `start` on into `buffer`, up to about `bytes_max`. Raises SegmentCopyError or DiskError.
 
     The caller closes the generator if the replica stops leading, or the log's start passes `start`."""
     assert log.local is not None, f"{log.name} has a segment, but is not loaded"
     summary = log.local.summary(segment)
-    writer = ObjectWriter()
+    writer = ObjectWriter(buffer)
     offset = start
     last_epoch = -1
-    while offset < summary.end_offset and len(writer.data) < bytes_max:
+    while offset < summary.end_offset and writer.size < bytes_max:
         batches = yield from _read(log, offset, summary.end_offset)
         checked = yield from _check(log, batches, offset)
         while (aborted := log.producers.aborted(offset, checked.end_offset)) is None:
@@ -88,7 +88,7 @@ def copy_segment(log: PartitionLog, segment: Segment, start: int, bytes_max: int
         token=b"",
         base_offset=start,
         end_offset=offset,
-        size=len(writer.data),
+        size=writer.size,
         trailer_size=trailer_size,
         trailer_crc=trailer_crc,
         max_timestamp=max_timestamp,

@@ -57,10 +57,11 @@ Trailer = tuple[BlockPlace, ...]
 
 
 class ObjectWriter:
-    """Assembles an object in memory."""
+    """Assembles an object in memory. It overwrites `buffer`, and after `finish`, `data` has just the object."""
 
-    def __init__(self) -> None:
-        self.data = bytearray()
+    def __init__(self, buffer: bytearray | None = None) -> None:
+        self.data = bytearray() if buffer is None else buffer
+        self.size = 0
         self.places: list[BlockPlace] = []
 
     def add_block(
@@ -69,15 +70,25 @@ class ObjectWriter:
         transactions = b"".join(_ABORTED.pack(*one) for one in aborted)
         crc = google_crc32c.extend(google_crc32c.value(batches), transactions)
         size = len(batches) + len(transactions)
-        self.places.append(BlockPlace(len(self.data), size, len(batches), crc, end_offset, max_timestamp))
-        self.data += batches
-        self.data += transactions
+        self.places.append(BlockPlace(self.size, size, len(batches), crc, end_offset, max_timestamp))
+        self._append(batches)
+        self._append(transactions)
 
     def finish(self) -> tuple[int, int]:
         """Append the trailer, and return its size and checksum."""
         trailer = _FORMAT + b"".join(_PLACE.pack(*place) for place in self.places)
-        self.data += trailer
+        self._append(trailer)
+        del self.data[self.size :]
         return len(trailer), google_crc32c.value(trailer)
+
+    def _append(self, part: bytes) -> None:
+        end = self.size + len(part)
+        if end <= len(self.data):
+            memoryview(self.data)[self.size : end] = part  # a bytearray itself would copy the part twice
+        else:
+            del self.data[self.size :]
+            self.data += part
+        self.size = end
 
 
 def read_trailer(data: bytes, crc: int) -> Trailer:

@@ -12,6 +12,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from queue import SimpleQueue
 from typing import Final, TypeVar, cast
 
 from odradek.common.object_store.opening import open_store
@@ -30,52 +31,81 @@ class ThreadedStore:
 
     def __init__(self, url: str) -> None:
         self._store = open_store(url, self._on_waiting)
-        self._reads = asyncio.Semaphore(_READS_MAX)
-        self._changes = asyncio.Semaphore(_CHANGES_MAX)
+        self._reads = _StoreThreads(_READS_MAX)
+        self._changes = _StoreThreads(_CHANGES_MAX)
         self.waiting_reason = ""
 
     async def read_part(self, name: str, position: int, size: int) -> bytes:
-        return await _in_thread(self._reads, partial(self._store.read_part, name, position, size))
+        return await self._reads.run(partial(self._store.read_part, name, position, size))
 
     async def write(self, name: str, data: bytes | bytearray) -> None:
-        await _in_thread(self._changes, partial(self._store.write, name, cast(bytes, data)))
+        await self._changes.run(partial(self._store.write, name, cast(bytes, data)))
 
     async def delete(self, name: str) -> None:
-        await _in_thread(self._changes, partial(self._store.delete, name))
+        await self._changes.run(partial(self._store.delete, name))
 
     async def sizes(self, folder: str) -> dict[str, int]:
-        return await _in_thread(self._reads, partial(self._store.sizes, folder))
+        return await self._reads.run(partial(self._store.sizes, folder))
 
     def close(self) -> None:
         self._store.close()
+        self._reads.close()
+        self._changes.close()
 
     def _on_waiting(self, reason: str) -> None:
         self.waiting_reason = reason
         log.warning("%s", reason)
 
 
-async def _in_thread(slots: asyncio.Semaphore, call: Callable[[], T]) -> T:
-    """Run a blocking call. If the caller is cancelled, the call goes on, and keeps its slot until it ends."""
-    loop = asyncio.get_running_loop()
-    outcome: asyncio.Future[T] = loop.create_future()
+class _StoreThreads:
+    """Up to `count` threads, which begin when they are needed. They stay, since each start blocks the event loop."""
 
-    def end(settle: Callable[[], None]) -> None:
-        slots.release()
-        if not outcome.done():
-            settle()
+    def __init__(self, count: int) -> None:
+        self._count = count
+        self._slots = asyncio.Semaphore(count)
+        self._idle = 0
+        self._jobs: SimpleQueue[Callable[[], None] | None] = SimpleQueue()
+        """None ends a thread."""
 
-    def run() -> None:
+    async def run(self, call: Callable[[], T]) -> T:
+        """Run a blocking call. If the caller is cancelled, the call goes on, and keeps its thread until it ends."""
+        loop = asyncio.get_running_loop()
+        outcome: asyncio.Future[T] = loop.create_future()
+
+        def end(settle: Callable[[], None]) -> None:
+            self._idle += 1
+            self._slots.release()
+            if not outcome.done():
+                settle()
+
+        def job() -> None:
+            try:
+                settle = partial(outcome.set_result, call())
+            except Exception as error:
+                settle = partial(outcome.set_exception, error)
+            with suppress(RuntimeError):  # the node has stopped
+                loop.call_soon_threadsafe(end, settle)
+
+        await self._slots.acquire()
+        if not self._idle:
+            self._add_thread()
+        self._idle -= 1
+        self._jobs.put(job)
+        return await outcome
+
+    def close(self) -> None:
+        for _ in range(self._count):
+            self._jobs.put(None)
+
+    def _add_thread(self) -> None:
         try:
-            settle = partial(outcome.set_result, call())
-        except Exception as error:
-            settle = partial(outcome.set_exception, error)
-        with suppress(RuntimeError):  # the node has stopped
-            loop.call_soon_threadsafe(end, settle)
+            threading.Thread(target=self._serve, name="remote-store", daemon=True).start()
+        except RuntimeError as error:
+            self._slots.release()
+            raise StoreUnavailableError(f"no thread for a request to the store: {error}") from None
+        self._idle += 1
 
-    await slots.acquire()
-    try:
-        threading.Thread(target=run, name="remote-store", daemon=True).start()
-    except RuntimeError as error:
-        slots.release()
-        raise StoreUnavailableError(f"no thread for a request to the store: {error}") from None
-    return await outcome
+    def _serve(self) -> None:
+        while (job := self._jobs.get()) is not None:
+            job()
+            del job  # it holds an object or a block

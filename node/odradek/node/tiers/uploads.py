@@ -19,6 +19,7 @@ from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.node.tiers.copying import Copy, SegmentCopyError, copy_segment, upload_start, waiting_segment
 from odradek.node.tiers.ports import TierPorts
 from odradek.node.tiers.row_changes import RowChangeError, RowChanges
+from odradek.node.tiers.spare_buffers import SpareBuffers
 from odradek.proto.tier_changes import TierChange
 from odradek.storage.disk.port import DiskError
 from odradek.storage.segment.segment import Segment
@@ -57,12 +58,14 @@ class Uploads:
         self.waiting: dict[LocalPartition, WaitingUpload] = {}
         """Each of these is in the queue, with a worker, or in a pause."""
         self._queue: asyncio.Queue[LocalPartition] = asyncio.Queue()
+        self._buffers = SpareBuffers(ports.memory, ports.new_timer)
         self._warnings = RateLimitedLog(log)
         self._workers = [asyncio.create_task(self._work()) for _ in range(_WORKERS)]
 
     def stop(self) -> None:
         for worker in self._workers:
             worker.cancel()
+        self._buffers.stop()
 
     def consider(self, partition: LocalPartition) -> None:
         """Begin to upload a partition's closed segments, if it has any."""
@@ -130,10 +133,11 @@ class Uploads:
                 and partition.log.offsets.log_start <= start
             )
 
+        buffer = self._buffers.take()
         claim = MemoryClaim(self._ports.memory)
-        claim.hold(min(segment.size, self._object_bytes_max))
+        claim.hold(max(len(buffer), min(segment.size, self._object_bytes_max)))
         try:
-            copying = copy_segment(partition.log, segment, start, self._object_bytes_max)
+            copying = copy_segment(partition.log, segment, start, self._object_bytes_max, buffer)
             copy = await slices.run(slices.as_long_as(is_current, copying))
             if copy is None:
                 return False
@@ -143,7 +147,8 @@ class Uploads:
                 await self._ports.store.write(remote.name(partition.topic_id, partition.index), copy.data)
         finally:
             claim.release()
-        del copy
+        self._buffers.give(buffer)  # not after a failure, as that write may still be running
+        del copy, buffer
         key = partition.topic_id, partition.index
         await self._rows.make(key, TierChange.STORE, leader_epoch=leader_epoch, remote=remote)
         return True

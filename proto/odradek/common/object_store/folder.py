@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import BinaryIO, Final, TypeVar
 
 from odradek.common.fsync import sync_descriptor
 from odradek.common.object_store.store import StoreUnavailableError
@@ -20,6 +20,9 @@ T = TypeVar("T")
 
 _BUSY_ATTEMPTS: Final = 20
 _BUSY_PAUSE_S: Final = 0.1
+_WHOLE_BYTES_MAX: Final = 12 << 20
+_PIECE_BYTES: Final = 2 << 20
+"""A file above `_WHOLE_BYTES_MAX` is synced in such pieces. Other syncs on its disk would wait behind the whole."""
 _OF_LOST_MOUNT: Final = (errno.ESTALE, errno.ETIMEDOUT, errno.ENOTCONN, errno.EHOSTDOWN, errno.EHOSTUNREACH)
 
 
@@ -64,9 +67,7 @@ class Folder:
                 _keep_owner(descriptor, path)
                 if name.startswith("locks/"):
                     self._share_lock(descriptor)
-                file.write(data)
-                file.flush()
-                sync_descriptor(descriptor, data_only=False)
+                _write_durably(file, data)
             _when_free(lambda: os.replace(temporary, path))
         except OSError as error:
             with suppress(OSError):
@@ -104,6 +105,15 @@ class Folder:
 
     def close(self) -> None:
         pass
+
+
+def _write_durably(file: BinaryIO, data: bytes) -> None:
+    piece_bytes = _PIECE_BYTES if len(data) > _WHOLE_BYTES_MAX else _WHOLE_BYTES_MAX
+    for position in range(0, len(data) or 1, piece_bytes):
+        file.write(memoryview(data)[position : position + piece_bytes])
+        file.flush()
+        is_last = position + piece_bytes >= len(data)
+        sync_descriptor(file.fileno(), data_only=not is_last)
 
 
 @contextmanager

@@ -75,3 +75,16 @@ def test_a_file_that_root_replaces_keeps_its_owner(tmp_path, monkeypatch):
         folder.write("a", b"a")
     old = (tmp_path / "a").stat()
     assert owners == [(old.st_uid, old.st_gid)]
+
+
+@pytest.mark.parametrize(("size", "synced_sizes"), [(0, [0]), (10, [10]), (11, [4, 8, 11]), (12, [4, 8, 12])])
+def test_only_a_large_file_is_synced_in_pieces(tmp_path, monkeypatch, size, synced_sizes):
+    syncs = []
+    monkeypatch.setattr(store, "_WHOLE_BYTES_MAX", 10)
+    monkeypatch.setattr(store, "_PIECE_BYTES", 4)
+    monkeypatch.setattr(store, "_sync", lambda folder: None)
+    monkeypatch.setattr(store, "sync_descriptor", lambda fd, data_only: syncs.append(os.fstat(fd).st_size))
+    folder = store.Folder(tmp_path)
+    folder.write("object", bytes(range(size)))
+    assert folder.read("object") == bytes(range(size))
+    assert syncs == synced_sizes
