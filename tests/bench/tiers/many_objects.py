@@ -6,6 +6,7 @@ Only the metadata is real: no object is uploaded, and a start reads none. To wri
 import asyncio
 import contextlib
 import itertools
+import math
 import statistics
 import time
 from collections.abc import Iterator
@@ -29,6 +30,8 @@ OBJECTS = 160_000
 _STARTS = 3
 _TOPIC = "history"
 _OBJECT_RECORDS = 65_000
+_ROW_OBJECTS_MAX = 140_000
+"""An entry of the metadata log has at most 8 MiB, so all objects need several."""
 _SHARE_UNTIL_SNAPSHOT = 0.9
 """How much of the log between two snapshots is written. The starts add a little."""
 
@@ -71,14 +74,17 @@ async def _add_objects(node: Node, partitions: int, objects: int, *, is_snapshot
         await node.controller.run(lambda _: ControllerResult(list(records), None))
 
     topic_id = node.image.topic(_TOPIC).topic_id
+    count = math.ceil(objects / partitions)
     stored = NO_OBJECTS
-    for number in range(max(1, objects // partitions)):
+    for number in range(min(count, _ROW_OBJECTS_MAX)):
         stored = stored.appended(_object(number))
-    for index in range(partitions):
-        await commit(TierRecord.of((topic_id, index), TierImage(stored=stored)))
+    rows = [TierRecord.of((topic_id, index), TierImage(stored=stored)) for index in range(partitions)]
+    await commit(*rows[: partitions // 2])
+    await commit(*rows[partitions // 2 :])
+    uploads = _uploads(topic_id, partitions, len(stored))
+    await commit(*itertools.islice(uploads, 2 * partitions * (count - len(stored))))
 
     # An entry for each record, as from one upload at a time, is the most work for a start.
-    uploads = _uploads(topic_id, partitions, len(stored))
     due_at = []
     machine = node.controller.machine
     node.controller.subscribe(lambda _, image: machine.is_snapshot_due and due_at.append(image.applied_index))
