@@ -13,10 +13,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.bench.stage import Stage
+from tests.bench.stage import PATIENCE_S, Stage
 from tests.bench.tiers.nodes import SEGMENT_BYTES, TieredStage, new_node
 from tests.support.clients import wire
 from tests.support.processes.clusters import Cluster
+from tests.support.waiting import until
 
 from odradek.node.config import load_config
 from odradek.node.metadata.records import ControllerResult, Record
@@ -60,16 +61,25 @@ def _newest_snapshot(cluster: Cluster) -> Path | None:
     return max(cluster.folder.rglob("0-*.snap"), key=lambda path: path.name, default=None)
 
 
+def _snapshot_index(cluster: Cluster) -> int:
+    snapshot = _newest_snapshot(cluster)
+    return -1 if snapshot is None else int(snapshot.name.split("-")[1])
+
+
 def _uploads(topic_id: bytes, partitions: int, first_number: int) -> Iterator[Record]:
     """The records that further uploads would write."""
     for number in itertools.count(first_number):
         for index in range(partitions):
             for change in TierChange.BEGIN, TierChange.STORE:
                 packed = _object(number).pack() if change == TierChange.BEGIN else b""
-                yield TierChangeRecord(topic_id=topic_id, partition=index, change=change, packed_object=packed)
+                yield TierChangeRecord(
+                    topic_id=topic_id, partition=index, change=change, packed_object=packed
+                )
 
 
-async def _add_objects(node: Node, partitions: int, objects: int, *, is_snapshot_near: bool) -> None:
+async def _add_objects(
+    cluster: Cluster, node: Node, partitions: int, objects: int, *, is_snapshot_near: bool
+) -> None:
     async def commit(*records: Record) -> None:
         await node.controller.run(lambda _: ControllerResult(list(records), None))
 
@@ -88,8 +98,9 @@ async def _add_objects(node: Node, partitions: int, objects: int, *, is_snapshot
     due_at = []
     machine = node.controller.machine
     node.controller.subscribe(lambda _, image: machine.is_snapshot_due and due_at.append(image.applied_index))
-    while len(due_at) < 2 or due_at[-1] - due_at[-2] == 1:
+    while len(due_at) < 2 or due_at[-1] - due_at[-2] == 1:  # it stays due until the snapshot begins
         await commit(next(uploads))
+    await until(lambda: _snapshot_index(cluster) >= due_at[-1], timeout_s=PATIENCE_S)
     if is_snapshot_near:
         for _ in range(round(_SHARE_UNTIL_SNAPSHOT * (due_at[-1] - due_at[-2]))):
             await commit(next(uploads))
@@ -101,7 +112,7 @@ async def _with_objects(cluster: Cluster, partitions: int, objects: int, *, is_s
     server = Server(load_config(file=str(file), assignments=closed).config)
     await server.start()
     try:
-        await _add_objects(server._node, partitions, objects, is_snapshot_near=is_snapshot_near)
+        await _add_objects(cluster, server._node, partitions, objects, is_snapshot_near=is_snapshot_near)
     finally:
         await server.stop()
 

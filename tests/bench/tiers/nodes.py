@@ -21,7 +21,9 @@ from odradek.jepsen.db.kafka_jars import tiered_storage_properties
 
 MIB = 1 << 20
 SEGMENT_BYTES = 64 * MIB
-_PROPERTIES = kafka_load.BULK_PROPERTIES | kafka_load.PROMPT_GROUPS | {"log.retention.check.interval.ms": "1000"}
+_PROPERTIES = (
+    kafka_load.BULK_PROPERTIES | kafka_load.PROMPT_GROUPS | {"log.retention.check.interval.ms": "1000"}
+)
 _OF_KAFKA = {"remote.log.manager.task.interval.ms": "100"}
 """Odradek uploads a segment as soon as it is closed. With a longer interval, Kafka would do so after the writes."""
 

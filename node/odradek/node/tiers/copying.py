@@ -62,7 +62,9 @@ def waiting_segment(partition: LocalPartition, tier: TierImage) -> Segment | Non
     return local.segments[local.segments.number_of(start)]
 
 
-def copy_segment(log: PartitionLog, segment: Segment, start: int, bytes_max: int, buffer: bytearray) -> Steps[Copy]:
+def copy_segment(
+    log: PartitionLog, segment: Segment, start: int, bytes_max: int, buffer: bytearray
+) -> Steps[Copy]:
     """Copy a segment from `start` on into `buffer`, up to about `bytes_max`. Raises SegmentCopyError or DiskError.
 
     The caller closes the generator if the replica stops leading, or the log's start passes `start`."""
