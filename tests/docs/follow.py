@@ -39,6 +39,7 @@ WHOLE = (
     "docs/use/schema-validation.md",
     "docs/use/schemas.md",
     "README.md",
+    "docs/operate/tiered-storage.md",
     "docs/use/queues.md",
     "docs/secure/security.md",
 )
