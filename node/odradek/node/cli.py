@@ -340,6 +340,10 @@ def run_node(
     from odradek.storage.disk.descriptors import raise_limit
 
     raise_limit()
+    if config.remote_storage_url:
+        from odradek.common.heaps import share_one_heap
+
+        share_one_heap()  # the blocks of its cache come from many threads
     with asyncio.Runner(loop_factory=_loop_factory()) as runner:
         return runner.run(_live(config, open_node, explain, parent))
 

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import argparse
-import sys
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
@@ -19,17 +18,12 @@ from odradek.client.cli.main import (
 )
 from odradek.client.cli.output.progress import ProgressBar
 from odradek.client.text.quantities import format_size
+from odradek.common import heaps
 
 if TYPE_CHECKING:
     from odradek.client.backup.location.archive import Archive, Backup
     from odradek.client.filling.calls import Calls
     from odradek.common.object_store.store import ObjectStore
-
-
-_M_TRIM_THRESHOLD = -1
-_M_MMAP_THRESHOLD = -3
-_M_ARENA_MAX = -8
-"""From glibc's malloc.h."""
 
 
 def add_location(verb: CommandParser) -> None:
@@ -82,14 +76,10 @@ def open_location(options: argparse.Namespace) -> Iterator[ObjectStore]:
 
 def _return_freed_chunks() -> None:
     """Keep glibc from holding on to freed chunks, in a heap for each thread. That would double the memory."""
-    if sys.platform == "linux":
-        with suppress(ImportError, OSError, AttributeError):  # a Python without ctypes, or another C library
-            import ctypes
-
-            mallopt = ctypes.CDLL(None).mallopt
-            mallopt(_M_ARENA_MAX, 1)
-            mallopt(_M_MMAP_THRESHOLD, 4 << 20)  # below a chunk, and above a request
-            mallopt(_M_TRIM_THRESHOLD, 16 << 20)  # the line above fixes it at 128 KiB otherwise
+    heaps.share_one_heap()
+    heaps.return_freed(
+        buffer_bytes=4 << 20, spare_bytes=16 << 20
+    )  # 4 MiB: below a chunk, and above a request
 
 
 @asynccontextmanager
