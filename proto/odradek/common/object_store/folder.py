@@ -121,7 +121,7 @@ def _explained(path: Path) -> Iterator[Path]:
     """Raise StoreUnavailableError where the file system is away, even if the system calls the path missing."""
     try:
         yield path
-    except FileNotFoundError:
+    except (FileNotFoundError, FileExistsError):  # no folder can be made in the place of a broken link
         _check_reachable(path)
         raise
     except OSError as error:

@@ -54,6 +54,12 @@ def test_a_link_that_leads_nowhere_is_neither_missing_nor_empty(tmp_path, link, 
         store.Folder(tmp_path).sizes("location")
 
 
+def test_a_write_names_the_link_whose_target_is_missing(tmp_path):
+    (tmp_path / "location").symlink_to(tmp_path / "disk")
+    with pytest.raises(StoreUnavailableError, match="the target of this link is missing"):
+        store.Folder(tmp_path / "location").write("f/a", b"a")
+
+
 @pytest.mark.parametrize(("number", "kind"), [(errno.ESTALE, StoreUnavailableError), (errno.EIO, OSError)])
 def test_a_failing_subfolder_fails_the_listing(tmp_path, monkeypatch, number, kind):
     def scandir(path, real=os.scandir):

@@ -18,7 +18,7 @@ def test_the_store_fails_until_the_fault_ends_and_keeps_its_objects(tmp_path):
     fault.start()
     with pytest.raises(StoreUnavailableError):
         of_node.read("topic/0/first")
-    with pytest.raises(OSError, match="store"):
+    with pytest.raises(StoreUnavailableError):
         of_node.write("topic/0/second", b"lost")
     fault.stop()
 
