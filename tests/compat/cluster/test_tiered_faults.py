@@ -253,6 +253,20 @@ def java_replay(cluster, folder):
             process.kill()
 
 
+def check_that_java_waits(cluster, java, output):
+    """The consumer gets no record and does not fail, also after the nodes have given up their first reads."""
+
+    def has_given_up():
+        logs = (server.log.read_text() for server in cluster.nodes.values())
+        return any("old records cannot be read from the store" in log for log in logs)
+
+    wait_until(lambda: java.poll() is not None or has_given_up(), PATIENCE_S, cluster.log_tails)
+    polls = output.read_text().count("waiting")
+    wait_until(lambda: java.poll() is not None or output.read_text().count("waiting") > polls + 5, PATIENCE_S)
+    assert java.poll() is None, output.with_name("log").read_text()[-3000:]
+    assert set(output.read_text().split()) == {"waiting"}
+
+
 def replayed(output):
     found = {partition: [] for partition in PARTITIONS}
     for line in output.read_text().splitlines():
@@ -313,10 +327,7 @@ def test_three_nodes_write_ten_times_their_disks_and_every_committed_record_is_r
         store.kill()
         check_service_without_store(cluster, writer)
         with java_replay(cluster, tmp_path / "java") as (java, output):
-            wait_until(
-                lambda: java.poll() is not None or output.read_text().count("waiting") >= 15, PATIENCE_S
-            )
-            assert set(output.read_text().split()) == {"waiting"}
+            check_that_java_waits(cluster, java, output)
             store.start()
             assert java.wait(5 * PATIENCE_S) == 0, output.with_name("log").read_text()[-3000:]
         assert replayed(output) == writer.committed
