@@ -15,7 +15,7 @@ from tests.sim.tiers.staged import (
     TieredStage,
 )
 
-from odradek.node.tiers import object_format
+from odradek.node.tiers import cache, object_format
 
 READ_COMMITTED = 1
 
@@ -230,6 +230,15 @@ def test_random_reads_and_searches_stay_within_the_memory_limit(monkeypatch):
         assert limit_bytes // 8 < max(used) <= limit_bytes // 4
         stage.wait(45)
         assert not memory.used_bytes
+
+
+def test_a_reader_gets_the_block_that_has_evicted_its_trailer(monkeypatch):
+    """The block fills the cache until it is read, so the trailer cannot be loaded again."""
+    monkeypatch.setattr(cache, "_BYTES_MAX", 20_000)
+    with TieredStage() as stage:
+        stage.create_tiered("t")
+        stage.fill("t", 22)
+        assert stage.read_from("t", 0) == list(range(22))
 
 
 def test_a_reader_goes_on_when_its_object_is_dropped(stage):

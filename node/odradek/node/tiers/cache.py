@@ -63,6 +63,8 @@ class _CachedPart:
     result: Trailer | Block | ErrorCode | None = None
     until_ms: int = 0
     """When it stops being pinned, or else when it is dropped."""
+    trailer: Trailer | None = None
+    """For a block, its object's trailer. A reader needs that to find the block, which may have evicted it."""
 
 
 class PartCache:
@@ -88,7 +90,12 @@ class PartCache:
 
     def trailer(self, key: TierKey, remote: RemoteObject) -> Trailer | ErrorCode | Wait:
         """Return an object's trailer, the error of its load, or what to wait for before asking again."""
-        found = self._get(ObjectPart(key, remote))
+        part = ObjectPart(key, remote)
+        if not self.has(part):
+            for pinned, entry in self._pinned.items():
+                if entry.trailer is not None and pinned.remote == remote:
+                    return entry.trailer
+        found = self._get(part)
         assert not isinstance(found, Block), remote
         return found
 
@@ -141,6 +148,9 @@ class PartCache:
 
     def _begin_load(self, part: ObjectPart) -> _CachedPart:
         entry = _CachedPart(_size_of(part))
+        of_trailer = self._unpinned.get(part._replace(place=None))
+        if of_trailer is not None and isinstance(of_trailer.result, tuple):
+            entry.trailer = of_trailer.result
         self._pinned[part] = entry
         self._pinned_bytes += entry.size
         self._claim.hold(self._claim.size + entry.size)
