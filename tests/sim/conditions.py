@@ -21,6 +21,7 @@ from tests.sim.queues.queueing import QueueLoad
 from tests.sim.queues.receive_load import ReceiveLoad
 from tests.sim.queues.redrive_load import RedriveLoad
 from tests.sim.queues.sharing import ShareLoad
+from tests.sim.tiers.load import TierLoad
 from tests.sim.wal_watch import WalWatch
 
 from odradek.node.cluster.addresses import BrokerAddresses
@@ -263,6 +264,11 @@ def redrives(world: World, random: Random) -> None:
     world.redrive_load = RedriveLoad(world, random)
 
 
+def tiered_topics(world: World, random: Random) -> None:
+    """Four more topics keep their old records in a bucket that is slow, fails, hangs and completes late."""
+    world.tier_load = TierLoad(world, random)
+
+
 CONDITIONS: Final[dict[Condition, float]] = {
     short_timeouts: 0.85,
     separate_roles: 0.15,
@@ -288,6 +294,7 @@ CONDITIONS: Final[dict[Condition, float]] = {
     amqp_clients: 0.3,
     borrowers: 0.15,
     redrives: 0.12,
+    tiered_topics: 0.25,
 }
 """Each with the share of seeds that have it."""
 

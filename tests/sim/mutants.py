@@ -35,6 +35,7 @@ from tests.sim.queues import planted_share as share
 from tests.sim.queues import planted_watches as watches
 from tests.sim.run import pin_hashes, play, play_month, play_sick, say
 from tests.sim.sick import planted as sick
+from tests.sim.tiers import planted as tiers
 
 Plant = Callable[[Patches], None]
 
@@ -83,6 +84,11 @@ _AMQP = ("amqp_clients",)
 _RECEIVES = ("borrowers",)
 _REDRIVES = ("redrives",)
 _PROCESSES = ("several_processes",)
+_TIERS = ("tiered_topics",)
+_SLOW = _AMQP + _RECEIVES + _REDRIVES + _PROCESSES + _TIERS
+"""These would only slow down the search for the other faults."""
+_UNTIERED = (*_CONSUMERS, *_STREAMS, *_SHARE, *_ORDERED, *_WORKERS, "transactions", "impatient_clients")
+"""The clients that never meet a tiered topic."""
 _IDS = "tests/sim/queues/test_deduplication.py"
 _IMPATIENT = ("impatient_clients", "separate_roles")
 
@@ -290,6 +296,18 @@ MUTANTS = [
         conditions=("damaged_partition_logs",),
         incident="FAST'17 and Kora: a leader's damaged log",
     ),
+    Mutant(tiers.tiers_free_the_disk_before_the_row_is_stored, 10, conditions=_TIERS),
+    Mutant(tiers.tiers_miss_a_late_abort, 10, conditions=_TIERS),
+    Mutant(tiers.tiers_tell_a_client_the_local_start, 10, conditions=_TIERS, incident="KAFKA-15351"),
+    Mutant(tiers.tiers_delete_an_object_with_retained_records, 20, conditions=_TIERS),
+    Mutant(tiers.tiers_delete_objects_without_the_delay, 10, conditions=_TIERS),
+    Mutant(tiers.tiers_give_a_new_replica_no_producers, 40, conditions=_TIERS),
+    Mutant(tiers.tiers_let_a_stale_leader_lead, 40, conditions=_TIERS),
+    Mutant(tiers.tiers_take_a_failed_write_for_stored, 20, conditions=_TIERS),
+    Mutant(tiers.tiers_forget_an_abandoned_upload, 30, conditions=_TIERS),
+    Mutant(tiers.tiers_keep_the_objects_of_a_deleted_topic, 10, conditions=_TIERS, incident="Pulsar 9962"),
+    Mutant(tiers.tiers_search_only_the_local_log, 10, conditions=_TIERS),
+    Mutant(tiers.tiers_expire_only_what_is_stored, 40, conditions=_TIERS, incident="KAFKA-19952"),
     Mutant(sick.sick_vanished_machine_keeps_its_session, 3, sickness="vanished_broker"),
     Mutant(sick.sick_paused_process_taken_for_vanished, 3, sickness="pauses"),
     Mutant(sick.sick_silent_raft_connections_stay_open, 5, sickness="vanished_controller"),
@@ -515,13 +533,8 @@ def hunt(index: int) -> Found:
             elif mutant.sickness:
                 failure = play_sick(seed, mutant.sickness).failure
             else:
-                # AMQP clients, SQS's receivers and more brokers would only slow down the search for the other faults.
-                failure = play(
-                    seed,
-                    size=mutant.nodes,
-                    conditions=mutant.conditions,
-                    without=_AMQP + _RECEIVES + _REDRIVES + _PROCESSES,
-                ).failure
+                without = _SLOW + (_UNTIERED if mutant.conditions == _TIERS else ())
+                failure = play(seed, size=mutant.nodes, conditions=mutant.conditions, without=without).failure
             if failure is not None:
                 if "TypeError" in failure or "AttributeError" in failure:
                     say(f"{mutant.name} does not fit the code that it patches: {failure}")

@@ -78,6 +78,17 @@ OF_REDRIVES = (
     *(f"moved messages, {kind}" for kind in ("ordered", "standard")),
     *(f"move tasks {end}" for end in ("completed", "cancelled")),
 )
+WITH_TIERS = ("--with", "tiered_topics")
+OF_TIERS = (
+    *(f"fault bucket {trouble}" for trouble in ("slow", "failing", "hanging", "away")),
+    *(f"bucket {requests}, late" for requests in ("writes", "deletions")),
+    "deletions of tiered records",
+    "fault elect_laggard",
+    "objects with several blocks",
+    "retries of stored batches",
+    "seeks by time",
+    "stored batches read",
+)
 OF_A_MONTH = (
     *(f"expired {what}" for what in ("groups", "offsets", "producers", "transactional ids")),
     *(f"records removed by {limit}" for limit in ("age", "size")),
@@ -182,6 +193,13 @@ def test_dead_letters_and_move_tasks_keep_their_promises_under_faults() -> None:
 
 @pytest.mark.long
 @pytest.mark.timeout(1800)
+def test_tiered_topics_keep_their_promises_under_faults() -> None:
+    told = simulate("--seeds", "30", *WITH_TIERS)
+    assert [what for what in OF_TIERS if what not in told] == [], told
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1800)
 def test_one_sick_node_or_link_stops_no_client() -> None:
     told = simulate("--seeds", str(len(SICKNESSES)), "--sick")
     assert [what for what in OF_SICK_NODES if what not in told] == [], told
@@ -193,6 +211,7 @@ def test_one_sick_node_or_link_stops_no_client() -> None:
     [
         pytest.param("1", (), marks=pytest.mark.ci),
         pytest.param("5", (*WITH_GROUPS, *WITH_SHARE_GROUPS, *WITH_AMQP), marks=pytest.mark.long),
+        pytest.param("3", WITH_TIERS, marks=pytest.mark.long),
         pytest.param("2", ("--sick",), marks=pytest.mark.long),
         pytest.param("11", (*WITH_GROUPS, *WITH_SHARE_GROUPS, *WITH_AMQP), marks=pytest.mark.long),
     ],

@@ -34,6 +34,7 @@ from tests.sim.queues.redrive_load import RedriveLoad
 from tests.sim.queues.sharing import END_S, ShareLoad, wait_until_freed
 from tests.sim.setup_and_end import check_end, create_topics
 from tests.sim.simulation import Simulation, Work
+from tests.sim.tiers.load import TierLoad
 
 from odradek.jepsen.workloads.share.plan import BRIEF
 from odradek.node.config import ConfigError
@@ -100,6 +101,7 @@ class World(Simulation):
         self.amqp_load: AmqpLoad | None = None
         self.receive_load: ReceiveLoad | None = None
         self.redrive_load: RedriveLoad | None = None
+        self.tier_load: TierLoad | None = None
         self.unread_partitions: list[TopicPartition] = []
         """Those that the members of `group_loads` share out. They stay empty, and mostly have one replica."""
 
@@ -131,6 +133,8 @@ class World(Simulation):
             )
         for load in filter(None, self._queue_loads):
             self.finish("queues are created", load.create, BOOT_S)
+        if self.tier_load:
+            self.finish("tiered topics are created", self.tier_load.create, BOOT_S)
         self._start_clients()
         self.nemesis.start()
         self.run(chaos_s)
@@ -146,6 +150,8 @@ class World(Simulation):
         self.until(self.operator.is_carried_out, CONVERGE_S, "L3 the voters become those of the settings")
         self.converged_s = (self.scheduler.now_us - healed_us) / SECOND_US
         self.invariants.check_converged()
+        if self.tier_load:
+            self.tier_load.finish()
         if self.receive_load:
             self.receive_load.finish()
         if self.redrive_load:
@@ -165,6 +171,8 @@ class World(Simulation):
             load.is_calm = True
         if self.share_load:
             self.share_load.stop()
+        if self.tier_load:
+            self.tier_load.stop()
         self.until(
             lambda: all(task.done() for task in (*self.producing, *self.administering)),
             CONVERGE_S,
@@ -211,7 +219,7 @@ class World(Simulation):
             client = self.new_client(f"impatient to {work.__name__}")
             self.impatient.append(Impatient(client, self.verdict, client.loop.name, self.partitions[0]))
             self._spawn(client.loop, partial(work, self.impatient[-1]), self.producing)
-        for load in filter(None, (*self.group_loads, *self._queue_loads)):
+        for load in filter(None, (*self.group_loads, *self._queue_loads, self.tier_load)):
             load.start()
 
     def add_producer(self, client: Client, tp: TopicPartition, pause_ms: int) -> Producer:

@@ -12,6 +12,7 @@ from collections import Counter, deque
 from importlib import import_module
 from types import CodeType, FunctionType, ModuleType
 
+from tests.sim.bucket import SimulatedBucket
 from tests.sim.cluster import Cluster, Node
 from tests.sim.disk import SimDisk
 from tests.sim.loop import HostLoop, Scheduler
@@ -23,6 +24,7 @@ from tests.sim.streams import SimTransport
 
 _OUTSIDE = (type, ModuleType, CodeType, logging.Logger, int, float, type(None))
 _OUTSIDE += (Simulation, Cluster, Node, SimDisk, HostLoop, Scheduler, Machine, Network, SimTransport)
+_OUTSIDE += (SimulatedBucket,)
 _CONTAINERS = (dict, list, set, deque, tuple, frozenset)
 _CACHE_LIMITS = {
     "node.coordinator.runtime._DELETED_TOPICS_KEPT": 2,
