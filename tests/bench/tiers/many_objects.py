@@ -6,6 +6,7 @@ Only the metadata is real: no object is uploaded, and a start reads none. To wri
 import asyncio
 import contextlib
 import itertools
+import logging
 import math
 import statistics
 import time
@@ -35,6 +36,8 @@ _ROW_OBJECTS_MAX = 140_000
 """An entry of the metadata log has at most 8 MiB, so all objects need several."""
 _SHARE_UNTIL_SNAPSHOT = 0.9
 """How much of the log between two snapshots is written. The starts add a little."""
+_SETTINGS = {"log.retention.check.interval.ms": "3600000"}
+"""A check would search the store for the objects."""
 
 
 class _Start(NamedTuple):
@@ -111,10 +114,12 @@ async def _with_objects(cluster: Cluster, partitions: int, objects: int, *, is_s
     file = cluster.nodes[1].folder / "server.properties"
     server = Server(load_config(file=str(file), assignments=closed).config)
     await server.start()
+    logging.disable(logging.ERROR)  # each partition reports that its log lacks the records of the objects
     try:
         await _add_objects(cluster, server._node, partitions, objects, is_snapshot_near=is_snapshot_near)
     finally:
         await server.stop()
+        logging.disable(logging.NOTSET)
 
 
 def _create_topic(cluster: Cluster, partitions: int) -> None:
@@ -145,7 +150,7 @@ def starts(stage: TieredStage, partitions: int) -> list[float]:
     partitions = stage.scaled(partitions)
     with contextlib.ExitStack() as held:
         folders = (stage.cluster.folder / f"{name}-{partitions}" for name in ("none", "after", "before"))
-        nodes = [held.enter_context(new_node(folder, str(stage.store), {})) for folder in folders]
+        nodes = [held.enter_context(new_node(folder, str(stage.store), _SETTINGS)) for folder in folders]
         without, after_snapshot, before_snapshot = nodes
         for node in nodes:
             _create_topic(node, partitions)

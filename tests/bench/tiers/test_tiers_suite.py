@@ -25,6 +25,7 @@ LOADS = {load.name: load for scenario in loads.SCENARIOS for load in scenario.lo
         pytest.param("minio-seek", marks=pytest.mark.long),
     ],
 )
+@pytest.mark.timeout(600)
 def test_a_load_measures_each_of_its_lines(name, tmp_path):
     options = suite.arguments(f"--only {name} --no-kafka --rounds 1 --scale {suite.SMALLEST_SCALE}".split())
     turns = suite.measure(options.scenarios[0], options, tmp_path / "nodes")
