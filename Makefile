@@ -66,11 +66,12 @@ fuzz: $(VENV)/.installed-test ## send malformed input to the C part, the codecs 
 	$(PY) -m tests.fuzz $(ARGS)
 
 # Long enough for 30 faults, 8 power cuts (2 on all nodes) and 200,000 records, also with six nodes on two slow cores.
-JEPSEN := --workload all --nemesis default --seconds 480 --at-least all=30,power=8,power-all=2
-JEPSEN += --acknowledged 200000 --rate 1875
-# Apache Kafka has no tiered storage here, and --command may start a release without it.
-JEPSEN_TIERS := $(if $(filter kafka --cluster=kafka --command --command=%,$(ARGS)),,--tiers)
-JEPSEN += $(JEPSEN_TIERS)
+JEPSEN := --workload all --nemesis default --seconds 480 --acknowledged 200000 --rate 1875
+JEPSEN += --at-least all=30,power=8,power-all=2
+# Apache Kafka, another release or chosen workloads may have no tiered storage.
+ifeq ($(filter kafka --cluster=kafka --command% --workload%,$(ARGS)),)
+JEPSEN := $(JEPSEN),store-away=2 --tiers
+endif
 # With the handshakes and logins of all workloads, two slow cores commit no transaction in time.
 JEPSEN_SECURE := --secure --workload queue,groups,transactions,share,amqp --nemesis default --seconds 240
 JEPSEN_SECURE += --at-least all=15,power=4,power-all=2 --acknowledged 40000 --rate 600
