@@ -4,6 +4,7 @@ import asyncio
 import json
 import random
 import shutil
+import threading
 from contextlib import ExitStack
 
 import pytest
@@ -12,6 +13,7 @@ from tests.support.waiting import wait_until
 from tests.unit.client.cli.commands.backup_clients import producer, put, records, send
 from tests.unit.client.cli.commands.standby_sites import Sites, topic_of
 
+from odradek.client.connection.cluster import ClusterConnection
 from odradek.client.filling import calls, partition
 from odradek.node.tiers.filling import WAITING_SEGMENTS_MAX
 
@@ -162,21 +164,24 @@ def test_no_backup_is_made_while_the_store_is_away(sites, stores, monkeypatch):
 
 
 def test_a_restore_waits_for_slow_uploads(sites, stores, monkeypatch):
-    sites.write(60)
+    sites.write_history()
     sites.save()
-    await_freed(sites.source)
     target = sites.standby
-    waiting_counts = []
+    target.create_topic("first", 1, TIERED)  # so the store is not tested again
+    segment_counts = []
+    has_waited = threading.Event()
 
-    async def before_write():
-        uploaded_end = RECORDS_PER_SEGMENT * (len(waiting_counts) - 1)  # the first write tests the store
-        waiting_counts.append(sum(base >= uploaded_end for base in sites.hidden_segments()))
-        await asyncio.sleep(0.02)
+    def count_segments(connection, attempt):
+        if attempt == 3 and len(segments := sites.hidden_segments()) > 1:  # not a wait for the leader
+            segment_counts.append(len(segments))
+            has_waited.set()
+        return 10
 
-    stores.before_write = before_write
-    monkeypatch.setattr(calls, "PATIENCE_S", 0)
+    stores.before_write = lambda: asyncio.to_thread(has_waited.wait, 60)
+    monkeypatch.setattr(ClusterConnection, "backoff_ms", count_segments)
     sites.run("backup restore LOCATION", target)
-    assert len(waiting_counts) > 20 and max(waiting_counts) <= WAITING_SEGMENTS_MAX + 2
+    assert segment_counts[:1] == [WAITING_SEGMENTS_MAX + 1]
+    await_freed(target)
     sites.assert_same(target)
 
 
