@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import argparse
 import gc
+import logging
 import multiprocessing
 import os
 import sys
@@ -91,7 +92,9 @@ def _play(world: Simulation, run: Callable[[], None], echo: bool) -> Outcome:
     # Why: a process that was killed leaves coroutines behind, which say at the end what they cannot do any more.
     sys.unraisablehook = lambda _: None
     warnings.filterwarnings("ignore", message="coroutine .* was never awaited", category=RuntimeWarning)
+    logging.disable()
     gc.collect()  # the last world is one large cycle
+    logging.disable(logging.NOTSET)
     DiscardWatch(world.patches, world.verdict)
     began = time.perf_counter()
     failure: str | None = None
