@@ -15,6 +15,7 @@ from tests.sim.tiers.staged import (
     TieredStage,
 )
 
+from odradek.node.dataplane import fetch
 from odradek.node.tiers import cache, object_format
 
 READ_COMMITTED = 1
@@ -239,6 +240,25 @@ def test_a_reader_gets_the_block_that_has_evicted_its_trailer(monkeypatch):
         stage.create_tiered("t")
         stage.fill("t", 22)
         assert stage.read_from("t", 0) == list(range(22))
+
+
+def test_a_fetch_of_many_partitions_loads_only_some_at_a_time(stage, monkeypatch):
+    monkeypatch.setattr(fetch, "REMOTE_LOADS_MAX", 2)
+    names = "abcde"
+    for name in names:
+        stage.create_tiered(name)
+        stage.fill(name, 6)
+    stage.bucket.delay_s = 0.1
+    stage.bucket.requests.clear()
+    stage.fetch_all(dict.fromkeys(names, 0), max_wait_ms=500, max_bytes=1)
+    stage.wait(1)
+    assert stage.bucket.requests == {"read": 4}, "a trailer and a block for each of two partitions"
+
+    unread = dict.fromkeys(names, 0)
+    for _ in names:
+        fetched = stage.fetch_all(unread, max_wait_ms=500)
+        unread = {name: 0 for name in unread if not fetched[name].offsets}
+    assert not unread
 
 
 def test_a_reader_goes_on_when_its_object_is_dropped(stage):

@@ -28,6 +28,7 @@ from odradek.node.dataplane.fetch_reader import (
     FIRST_WITH_TOPIC_IDS,
     READS_TO_LOG_END,
     REMOTE_BYTES_MAX,
+    REMOTE_LOADS_MAX,
     FetchParams,
     FetchReader,
     PartitionRead,
@@ -333,6 +334,7 @@ class FetchOperation(FetchParams):
         found = _ReadPass(min(self.request.max_bytes, self._fetches.bytes_max))
         self.copy_room = self.copied_bytes_max
         self.remote_room = REMOTE_BYTES_MAX
+        self.remote_loads_left = REMOTE_LOADS_MAX
         yield from self._read_partitions(found)
         # One unknown topic among others does not end the wait, or its client would poll in a busy loop.
         is_all_unknown = found.unknown == len(self._watch.session.partitions if self._watch else self._asked)

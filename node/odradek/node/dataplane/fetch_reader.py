@@ -54,6 +54,10 @@ DISK_WAITS_MAX: Final = 4
 """The most times a Fetch waits for the page cache, which may evict its records again. Then it does a blocking read."""
 REMOTE_BYTES_MAX: Final = 16 << 20
 """The most bytes of tiered records in one response. Unlike local ones, they stay in memory until they are sent."""
+REMOTE_LOADS_MAX: Final = 32
+"""The most partitions for which one Fetch awaits tiered records. That is twice as many blocks as fill a response.
+
+A consumer of a thousand partitions would otherwise load far more with each Fetch than the cache can keep for it."""
 _NONE: Final = ErrorCode.NONE
 
 
@@ -79,6 +83,7 @@ class FetchParams:
     disk_waits_left: int = DISK_WAITS_MAX
     skips_cold: bool = False
     remote_room: int = REMOTE_BYTES_MAX
+    remote_loads_left: int = REMOTE_LOADS_MAX
     has_remote_error: bool = False
     view_waiters: ViewWaiters | None = None
     """Where the request waits for `__consumer_offsets` to change, if it reads that."""
@@ -355,14 +360,15 @@ class FetchReader:
     ) -> PartitionRead:
         """Add records from below the local log start to a consumer's read, or begin to load them."""
         assert self.remote is not None, f"{partition} is tiered, so this broker has started with a store"
-        if fetch.remote_room <= 0:
+        if fetch.remote_room <= 0 or not fetch.remote_loads_left:
             return read
         found = self.remote.read(
             partition, offset, min(limit, fetch.remote_room), read.end_offset, may_exceed_limit
         )
-        if found is None and fetch.skips_cold:
-            return PartitionRead(read.asked, ErrorCode.KAFKA_STORAGE_ERROR)
         if found is None:
+            fetch.remote_loads_left -= 1
+            if fetch.skips_cold:
+                return PartitionRead(read.asked, ErrorCode.KAFKA_STORAGE_ERROR)
             read.is_loading = True
             return read
         if isinstance(found, ErrorCode):
