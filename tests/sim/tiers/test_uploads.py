@@ -93,6 +93,19 @@ def test_records_leave_the_disk_and_then_the_bucket_by_age(stage):
     assert not stage.bucket.objects
 
 
+def test_a_timestamp_in_the_future_keeps_no_segment_on_the_disk(stage):
+    """KAFKA-20609."""
+    year_ms = 365 * 86_400_000
+    local_retention = {"local.retention.ms": 20_000, "local.retention.bytes": -1}
+    stage.create_tiered("t", local_retention | {"message.timestamp.after.max.ms": year_ms})
+    stage.node.disk.now_ms = stage.now_ms()
+    stage.write("t", age_ms=-year_ms)
+    stage.fill("t", 11)
+    assert stage.offset("t", EARLIEST_LOCAL) == 0
+    stage.wait(20)
+    assert (stage.offset("t", EARLIEST), stage.offset("t", EARLIEST_LOCAL)) == (0, 10)
+
+
 def test_the_last_segment_with_records_stays_local(stage):
     stage.create("t", TIERED | {"retention.ms": 100_000})
     stage.fill("t", 3)

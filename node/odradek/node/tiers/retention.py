@@ -72,10 +72,20 @@ def freed_end(local: LocalLog, config: LogConfig, tier: TierImage, now_ms: int) 
     limits = _Limits(config.local_ms, config.local_bytes, size, now_ms)
     stored_end = min(tier.end_offset, local.offsets.last_stable)
     for segment in segments[:-1]:
-        if segment.next_offset > stored_end or not limits.deletes(local.summary(segment)):
+        if segment.next_offset > stored_end or not limits.deletes(_local_summary(local, segment, now_ms)):
             break
         yield
     return limits.end_offset
+
+
+def _local_summary(local: LocalLog, segment: Segment, now_ms: int) -> SegmentSummary:
+    """Describe a segment for local retention. With a timestamp in the future, it counts as old as its file.
+
+    One producer with a wrong clock would otherwise keep this segment and all later ones on the disks."""
+    summary = local.summary(segment)
+    if summary.max_timestamp <= now_ms:
+        return summary
+    return summary._replace(max_timestamp=local.log_dir.disk.stat(segment.log_path).modified_ms)
 
 
 def size_from(local: LocalLog, segment: Segment, offset: int) -> int:
