@@ -30,6 +30,8 @@ _OF_LISTENERS: Final = (
     r"|max\.connections|max\.connection\.creation\.rate|num\.network\.threads"
 )
 _MECHANISMS: Final = ("", "plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer.", "gssapi.")
+_REMOTE_STORAGE_SWITCH: Final = "remote.log.storage.system.enable"
+_STORE_URL: Final = "odradek.remote.storage.url"
 
 #: Settings that Kafka 4.0 removed, each with its replacement, if any.
 _REMOVED: Final = {
@@ -81,6 +83,11 @@ def notes_on_ignored(settings: Mapping[str, str], listeners: Collection[str] = (
     if (selector := settings.get("replica.selector.class", "").strip()) not in ("", RACK_AWARE_SELECTOR):
         advice = f"consumers read from the leader. The only supported class is {RACK_AWARE_SELECTOR}"
         notes.append(StartupNote(True, f"replica.selector.class={selector} is ignored, so {advice}"))
+    if _REMOTE_STORAGE_SWITCH in unused[Support.NOT_APPLICABLE] and not settings.get(_STORE_URL):
+        advice = (
+            f"for tiered storage, set {_STORE_URL} to a folder or s3://BUCKET/PREFIX. It needs no plug-in"
+        )
+        notes.append(StartupNote(True, f"{_REMOTE_STORAGE_SWITCH} is ignored: {advice}"))
     if unused[Support.NOT_IMPLEMENTED]:
         notes.append(
             StartupNote(True, f"these settings have no effect yet: {_list(unused[Support.NOT_IMPLEMENTED])}")

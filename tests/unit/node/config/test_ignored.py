@@ -48,6 +48,14 @@ def test_known_names_without_effect_are_one_line_together():
     assert notes[1].text.endswith("does not have: num.io.threads")
 
 
+def test_kafkas_switch_for_tiered_storage_names_the_setting_that_replaces_it():
+    kafkas = {"remote.log.storage.system.enable": "true", "remote.log.storage.manager.class.name": "Plugin"}
+    (warning,) = [note.text for note in notes_on_ignored(kafkas) if note.is_warning]
+    assert "set odradek.remote.storage.url" in warning
+    with_store = notes_on_ignored(kafkas | {"odradek.remote.storage.url": "s3://records"})
+    assert not any(note.is_warning for note in with_store)
+
+
 def test_a_setting_of_one_listener_has_the_effect_of_the_setting_for_all():
     settings = {
         "listener.name.sasl_ssl.max.connections": "9",
