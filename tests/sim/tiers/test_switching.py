@@ -70,6 +70,29 @@ def test_each_broker_needs_the_same_url(url, cause):
         assert not stage.bucket.objects
 
 
+@pytest.mark.parametrize("url", ["", "s3://other"])
+def test_objects_that_stay_in_a_former_store_are_named(url, caplog):
+    with TieredStage() as stage:
+        stage.create_tiered("t")
+        stage.fill("t", 6)
+        stage.ask("DELETE_TOPICS", topics=[{"name": "t"}], timeout_ms=3000)
+        stage.restart()
+        assert "still has deleted records" not in caplog.text
+        stage.cluster.settings_of[1][URL] = url
+        stage.restart()
+        assert "s3://bucket still has deleted records" in caplog.text
+        assert f"folders {stage.topic_ids['t'].hex()} there" in caplog.text
+
+
+def test_a_local_retention_without_tiers_gets_a_warning(caplog):
+    with TieredStage() as stage:
+        stage.create_tiered("t")
+        stage.create("unset", {"local.retention.ms": -2})
+        assert "has no effect" not in caplog.text
+        stage.create("forgotten", {"local.retention.ms": 1000})
+        assert "local.retention.ms has no effect without remote.storage.enable=true" in caplog.text
+
+
 def test_a_folder_that_the_brokers_do_not_share_is_refused():
     with TieredStage(brokers=2) as stage:
         stage.stop(stage.other)

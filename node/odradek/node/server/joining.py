@@ -138,7 +138,7 @@ async def register_broker(
             begin_lifecycle().resume(epoch)
 
     if node.lease.is_alone and not _has_others(node):
-        _refuse_another_store(node)
+        _check_store(node)
         await node.controller.start(identity.cluster_id, broker)
         node.log_dirs.on_losses_known()
         shortened = []
@@ -150,17 +150,28 @@ async def register_broker(
         raise ConfigError(str(error)) from None
     node.log_dirs.on_losses_known()
     await node.current()
-    _refuse_another_store(node)
+    _check_store(node)
     node.controller.open()
 
 
-def _refuse_another_store(node: Node) -> None:
-    """Raise ConfigError if topics have tiered storage, and this broker lacks their store."""
-    url = node.image.url_in_use()
-    if url and url != node.config.remote_storage_url:
+def _check_store(node: Node) -> None:
+    """Raise ConfigError if topics have tiered storage, and this broker lacks their store.
+
+    Objects that only wait for their deletion do not stop the start, because their store may be gone for good."""
+    url = node.image.remote_storage_url
+    if not url or url == node.config.remote_storage_url:
+        return
+    if node.image.url_in_use():
         raise ConfigError(
             f"topics of this cluster keep their old records in {url}, so this broker needs"
             f" odradek.remote.storage.url={url}, but has {node.config.remote_storage_url or 'none'}"
+        )
+    if folders := sorted({topic_id.hex() for (topic_id, _), row in node.image.tiers.items() if row.dropped}):
+        log.warning(
+            "%s still has deleted records, which this broker cannot remove, because it has another"
+            " odradek.remote.storage.url or none: delete the folders %s there yourself",
+            url,
+            ", ".join(folders),
         )
 
 

@@ -21,7 +21,7 @@ from odradek.node.config.ignored import note_on_config, notes_on_change
 from odradek.node.config.listeners import AMQP_LISTENER
 from odradek.node.config.mistakes import refuse_mistake
 from odradek.node.controller.configs.resource_definitions import check_match, client_metrics_definitions
-from odradek.node.controller.configs.tier_configs import check_tier_configs
+from odradek.node.controller.configs.tier_configs import check_tier_configs, note_on_local_retention
 from odradek.node.controller.partitions.elections import TopicRules
 from odradek.node.metadata.data_levels import ARRIVAL_LEVEL, DATA_VERSION, SHARE_LEVEL
 from odradek.node.metadata.image import (
@@ -211,6 +211,8 @@ class EffectiveConfigs:
         for name, text in configs.items():
             if (known := self.definition(resource_type, name)) and (note := note_on_config(known, text)):
                 self._warnings.warn(name, "%s", note)
+        if resource_type == ResourceType.TOPIC and (note := note_on_local_retention(configs)):
+            self._warnings.warn("local retention", "%s", note)
 
     def _of_coordinators(self, image: MetadataImage) -> CoordinatorSettings:
         return CoordinatorSettings(self.node(image), image.coordinator_settings())

@@ -36,6 +36,16 @@ def check_tier_configs(image: MetadataImage, before: Mapping[str, str], config: 
     _check_local("retention.bytes", config.local_retention_bytes, config.retention_bytes, config)
 
 
+def note_on_local_retention(configs: Mapping[str, str]) -> str | None:
+    """Return the warning for a topic whose own configs have a local retention, but no tiered storage."""
+    if is_tiered(configs):
+        return None
+    for name in "local.retention.ms", "local.retention.bytes":
+        if int(configs.get(name, AS_TOTAL_RETENTION)) >= 0:
+            return f"{name} has no effect without {REMOTE_STORAGE_ENABLE}=true: all records stay on the disks"
+    return None
+
+
 def _check_local(name: str, local: int, total: int, config: LogConfig) -> None:
     if local in (AS_TOTAL_RETENTION, total):
         return
