@@ -16,7 +16,7 @@ from tests.sim.tiers.staged import (
 )
 
 from odradek.node.dataplane import fetch
-from odradek.node.tiers import cache, object_format
+from odradek.node.tiers import cache, object_format, spare_buffers
 
 READ_COMMITTED = 1
 
@@ -221,7 +221,7 @@ def test_random_reads_and_searches_stay_within_the_memory_limit(monkeypatch):
         began_ms = stage.now_ms()
         for number in range(300):
             stage.write("t", bytes(9000), age_ms=stage.now_ms() - (began_ms + number))
-        stage.wait(2)
+        stage.wait(2 + spare_buffers.KEPT_MS / 1000)  # the buffers of uploads count too
         memory = stage.node.broker._node.memory
         used = []
         for offset in Random(0).sample(range(280), 100):
