@@ -223,6 +223,19 @@ def test_objects_that_cannot_be_deleted():
 
 
 @pytest.mark.ci
+def test_a_node_that_cannot_read_from_the_store_is_named():
+    with filled() as stage:
+        stage.bucket.is_away = True
+        assert stage.fetch("t", 0).error == "KAFKA_STORAGE_ERROR"
+        (finding,) = stage.about_tiers()
+        assert "Node 1 cannot read" in finding.problem and "the bucket is away" in finding.problem
+        stage.bucket.is_away = False
+        stage.wait(2)
+        assert stage.fetch("t", 0).offsets
+        assert not stage.about_tiers()
+
+
+@pytest.mark.ci
 def test_a_topic_that_frees_no_disk_gets_a_note():
     with filled(**{"local.retention.bytes": -2}) as stage:
         (finding,) = stage.about_tiers()

@@ -307,6 +307,7 @@ def _storage_in(node_id: int, report: str | None) -> StorageFact | None:
         left_isrs=found.get("left_isrs", ()),
         temporary=found.get("temporary", ()),
         deletion_error=found.get("deletion_error", ""),
+        read_error=found.get("read_error", ""),
     )
 
 

@@ -135,6 +135,8 @@ class StorageFact:
     temporary: Sequence[str] = ()
     #: Why the node cannot delete objects from the store of tiered storage, or "".
     deletion_error: str = ""
+    #: Why its reads from that store fail, or "".
+    read_error: str = ""
 
 
 @dataclass(frozen=True)

@@ -34,7 +34,7 @@ def tier_findings(facts: Facts) -> Iterator[DoctorFinding | None]:
         yield _waiting(some, cause, advice)
     if kept_whole:
         yield _frees_no_disk(list(kept_whole))
-    yield from _undeleted(facts)
+    yield from _store_errors(facts)
 
 
 def describe_unreadable(lost: UnreadableRange) -> str:
@@ -111,8 +111,16 @@ def _frees_no_disk(topics: Sequence[str]) -> DoctorFinding:
     )  # fmt: skip
 
 
-def _undeleted(facts: Facts) -> Iterator[DoctorFinding]:
+def _store_errors(facts: Facts) -> Iterator[DoctorFinding]:
     for node in facts.storage:
+        if node.read_error:
+            yield DoctorFinding(
+                "warning", "store", f"node {node.node_id}",
+                f"Node {node.node_id} cannot read from the store, so consumers of its old records wait:"
+                f" {printable(node.read_error).rstrip('.')}.",
+                "Check the node's keys, and its network to the store. If only this node is affected, stop it, so that"
+                " other nodes lead its partitions.",
+            )  # fmt: skip
         if node.deletion_error:
             yield DoctorFinding(
                 "warning", "store", f"node {node.node_id}",

@@ -42,6 +42,8 @@ _PINNED_MS: Final = 10_000
 _UNUSED_MS: Final = 30_000
 _FAILED_MS: Final = 1_000
 """For so long readers get the error of a failed load, before the next attempt."""
+_PROBLEM_MS: Final = 300_000
+"""For so long a failed load is reported, unless another succeeds."""
 _SWEEP_MS: Final = 500
 _READ_TIMEOUT_S: Final = 120.0
 
@@ -82,6 +84,16 @@ class PartCache:
         self._loads: dict[asyncio.Task[None], None] = {}
         self._timer = ports.new_timer(self._sweep)
         self._warnings = RateLimitedLog(log)
+        self._last_failure: tuple[int, str] | None = None
+        """When and why the latest load has failed, if it has."""
+
+    @property
+    def problem(self) -> str:
+        """Why readers have lately got no answer from the store, or empty."""
+        if self._last_failure is None:
+            return ""
+        failed_ms, reason = self._last_failure
+        return reason if self._timer.monotonic_ms() - failed_ms < _PROBLEM_MS else ""
 
     def stop(self) -> None:
         self._timer.cancel()
@@ -169,13 +181,15 @@ class PartCache:
         try:
             async with asyncio.timeout(_READ_TIMEOUT_S):
                 entry.result = await self.read_uncached(part)
+            self._last_failure = None
         except (FileNotFoundError, CorruptObjectError) as error:
             entry.result = ErrorCode.CORRUPT_MESSAGE
             self.on_lost(part, error)
         except OSError as error:
             entry.result = ErrorCode.KAFKA_STORAGE_ERROR
-            text = "old records cannot be read from the store: %s"
-            self._warnings.warn("read", text, str(error) or "it has not answered")
+            reason = str(error) or "it has not answered"
+            self._last_failure = self._timer.monotonic_ms(), reason
+            self._warnings.warn("read", "old records cannot be read from the store: %s", reason)
         except Exception:
             entry.result = ErrorCode.KAFKA_STORAGE_ERROR
             log.exception("bug: a read of %s failed", part.remote.name(*part.key))

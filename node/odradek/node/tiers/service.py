@@ -47,12 +47,12 @@ class TierService:
         self._replicas = ports.replicas
         self.store = ports.store
         self._rows = RowChanges(ports)
-        self._cache = PartCache(ports)
-        self.reads = RemoteReads(ports.replicas, self._cache)
+        self.cache = PartCache(ports)
+        self.reads = RemoteReads(ports.replicas, self.cache)
         self.uploads = Uploads(ports, self._rows)
         self.stale_leaders = StaleLeaders(ports)
         self.deletion = ObjectDeletion(ports, self._rows)
-        self._lost = LostObjects(ports, self._cache)
+        self._lost = LostObjects(ports, self.cache)
         self._due: OrderedDict[tuple[str, int], None] = OrderedDict()
         self._has_due = asyncio.Event()
         self._trims: dict[asyncio.Task[None], None] = {}
@@ -68,13 +68,13 @@ class TierService:
         self.stale_leaders.stop()
         self.deletion.stop()
         self._lost.stop()
-        self._cache.stop()
+        self.cache.stop()
         self.store.close()
 
     # -- for requests
 
     def search(self, partition: LocalPartition) -> TierSearch:
-        return TierSearch(partition, self._replicas, self._cache)
+        return TierSearch(partition, self._replicas, self.cache)
 
     def report(self, topic_ids: set[bytes]) -> Steps[ReportTiersResponse]:
         """Describe the partitions of these topics that are led here, and the lost objects that are known here."""
