@@ -22,6 +22,7 @@ from odradek.node.metadata.remote_objects import RemoteObject
 from odradek.node.metadata.tiers import NO_TIER, TierImage, TierKey
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.tiers.object_format import read_trailer
+from odradek.proto.kafka.record_batch import iter_headers
 
 if TYPE_CHECKING:
     from tests.sim.world import World
@@ -240,10 +241,15 @@ def local_batches(node: Node, partition: LocalPartition, start: int) -> list[Who
     """Return the batches in a replica's files that end after `start`."""
     files = segment_files(node, partition)
     first = max((base for base in files if base <= start), default=0)
-    return [
-        batch
-        for base, path in files.items()
-        if base >= first
-        for batch in batches_in(bytes(node.disk.view(path)))
-        if start <= batch.header.last_offset < partition.log.log_end_offset
-    ]
+    end = partition.log.log_end_offset
+    batches = []
+    for base, path in files.items():
+        if not first <= base < end:
+            continue
+        data = bytes(node.disk.view(path))
+        for at, header in iter_headers(data):
+            if start <= header.last_offset < end:
+                batches.append(WholeBatch(header, data[at : at + header.size]))
+            if header.last_offset + 1 >= end:
+                break  # a large batch may follow, whose header is written last
+    return batches
