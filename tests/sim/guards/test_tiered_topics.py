@@ -86,13 +86,11 @@ def test_no_declared_queue_takes_over_a_tiered_topic(clients):
     assert metadata(clients) == before
 
 
-def test_a_topic_that_a_group_names_for_its_dead_letters_gets_no_tiers(clients):
+def test_no_group_keeps_a_topic_from_tiers_by_naming_it_for_dead_letters(clients):
+    """Naming a topic needs no permission on it. Only its own setting makes it a dead-letter topic."""
     set_config(clients, 32, "mailers", DEAD_LETTER_TOPIC, "dlq.mail")
-    with pytest.raises(Refused, match="dead-letter topic of 'mailers'"):
-        clients.grpc("CreateTopic", name="dlq.mail", configs=ENABLE)
-    clients.stage.create("dlq.mail")
-    with pytest.raises(Refused, match="dead-letter topic of 'mailers'"):
-        set_config(clients, 2, "dlq.mail", "remote.storage.enable", "true")
+    clients.grpc("CreateTopic", name="dlq.mail", configs=ENABLE)
+    assert clients.stage.node.broker._node.image.is_tiered("dlq.mail")
 
 
 def test_an_earlier_share_group_gets_errors_and_keeps_its_progress(clients, caplog):

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 
 from odradek.node.metadata.image import MIGRATION_NOTES, ConfigResource, MetadataImage, ResourceType
 from odradek.node.metadata.queue_kinds import kind_of
-from odradek.node.metadata.tiers import REMOTE_STORAGE_ENABLE, is_tiered
+from odradek.node.metadata.tiers import REMOTE_STORAGE_ENABLE
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, DELETING, QUEUE_MARK, is_queue
 from odradek.proto.schemas import SCHEMAS_TOPIC
@@ -55,20 +55,6 @@ def topic_creation(image: MetadataImage, restore_id: str) -> Refusal | None:
     if not restore_id and is_standby(notes):
         message = "the cluster is a standby, and takes no topics before `odradek standby promote`"
         return Refusal(ErrorCode.POLICY_VIOLATION, message)
-    return None
-
-
-def tiering(image: MetadataImage, name: str, configs: Mapping[str, str | None]) -> Refusal | None:
-    """A new topic's configs, or the changes of an old one. A group may name its dead-letter topic before it exists."""
-    if not is_tiered(configs) or image.is_tiered(name):
-        return None
-    for (kind, group_id), own in image.configs.items():
-        if kind == ResourceType.GROUP and own.get(DEAD_LETTER_TOPIC, "").strip() == name:
-            message = (
-                f"{REMOTE_STORAGE_ENABLE}=true is not possible on topic '{name}':"
-                f" it is the dead-letter topic of '{group_id}', and queues read it from the disk"
-            )
-            return Refusal(ErrorCode.INVALID_CONFIG, message)
     return None
 
 
@@ -121,8 +107,6 @@ def config_change(
         return Refusal(
             ErrorCode.INVALID_CONFIG, "the settings of the schema registry's topic cannot be changed"
         )
-    if kind == ResourceType.TOPIC and (refusal := tiering(image, name, changes)):
-        return refusal
     dead_letter_topic = (changes.get(DEAD_LETTER_TOPIC) or "").strip()
     if kind == ResourceType.GROUP and image.is_tiered(dead_letter_topic):
         message = (

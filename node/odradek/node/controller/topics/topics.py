@@ -294,8 +294,6 @@ def _create(
     configs = _configs(topic, check_configs)
     if refusal := guards.topic_creation(image, configs.get(RESTORE_ID, "")):
         raise ItemError(refusal.error, refusal.message)
-    if refusal := guards.tiering(image, topic.name, configs):
-        raise ItemError(refusal.error, refusal.message)
     if topic.replication_factor == -1 and not topic.assignments:
         replication = defaults.of_queues if _is_for_queues(configs) else defaults.of_plain_topics
         topic = replace(topic, replication_factor=replication.factor)
