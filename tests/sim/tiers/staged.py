@@ -30,6 +30,7 @@ class WatchedBucket(SimulatedBucket):
     def __init__(self, *arguments):
         super().__init__(*arguments)
         self.requests = Counter()
+        self.bytes_read = 0
         self.is_away = False
         self.delay_s = 0
         self.hanging = None
@@ -44,6 +45,7 @@ class WatchedBucket(SimulatedBucket):
 
     async def read_part(self, name, position, size):
         await self._pass("read", name)
+        self.bytes_read += size
         return await super().read_part(name, position, size)
 
     async def write(self, name, data):

@@ -296,3 +296,35 @@ def test_readers_stop_at_a_damaged_object_and_uploads_go_on(stage, damage):
     stage.fill("t", 10)
     assert stage.offset("t", LATEST_TIERED) == 29
     assert stage.read_from("t", 10) == list(range(10, 32))
+
+
+@pytest.mark.parametrize(("remote_bytes_max", "max_bytes"), [(1500, 1 << 20), (1 << 20, 1500)])
+def test_a_full_response_loads_no_further_blocks(monkeypatch, remote_bytes_max, max_bytes):
+    """With more partitions than the cache holds, they would evict those that wait for the next Fetch."""
+    monkeypatch.setattr(cache, "_ENTRY_BYTES", 0)
+    monkeypatch.setattr(cache, "_BYTES_MAX", 8000)
+    monkeypatch.setattr(fetch, "REMOTE_BYTES_MAX", remote_bytes_max)
+    with TieredStage() as stage:
+        positions = {f"t{number}": 0 for number in range(30)}
+        for name in positions:
+            stage.create_tiered(name, {"internal.segment.bytes": 1100})
+            stage.write(name, bytes(1000), times=2)
+        stage.wait(2)
+        stage.bucket.bytes_read = 0
+        while positions:
+            fetched = stage.fetch_all(positions, max_wait_ms=500, max_bytes=max_bytes)
+            (served,) = (name for name, one in fetched.items() if one.offsets)
+            del positions[served]
+            stage.wait(0.1)
+        assert stage.bucket.bytes_read < 1.5 * sum(map(len, stage.bucket.objects.values()))
+
+
+def test_a_new_follower_without_records_resets_no_consumer():
+    with TieredStage(brokers=2) as stage:
+        stage.create_tiered("t")
+        stage.fill("t", 22)
+        stage.trim("t", 22)
+        stage.reassign("t", 1, 2)
+        asked = {"fetch_offset": 22, "last_fetched_epoch": 0}
+        response = stage.ask("FETCH", 12, to=stage.other, topics=[{"topic": "t", "partitions": [asked]}])
+        assert not response.responses[0].partitions[0].error_code

@@ -236,7 +236,7 @@ class FetchReader:
             preferred = self._replication.preferred_replica(partition, rack, offset)
             if preferred >= 0:
                 return PartitionRead(asked, _NONE, offsets, preferred_read_replica=preferred)
-        if last_epoch >= 0:
+        if last_epoch >= 0 and not _is_empty_follower(partition):
             end_of_epoch = partition.end_of_epoch_for_consumer if is_consumer else partition.end_of_epoch
             epoch, end_offset = end_of_epoch(last_epoch)
             if end_offset < 0:
@@ -374,6 +374,9 @@ class FetchReader:
         if isinstance(found, ErrorCode):
             fetch.has_remote_error = True
             return PartitionRead(read.asked, found, keeps_waiting=True)
+        if not found.records:  # the response is full, and further loads would displace what the next one needs
+            fetch.remote_room = 0
+            return read
         if len(found.records) == HEADER_SIZE and found.end_offset < read.end_offset:
             read.behind_gap = found.end_offset
             return read
@@ -451,6 +454,12 @@ def _needs_leader(partition: LocalPartition, offset: int) -> bool:
     return (
         log.config.remote_storage_enable and offset < log.log_start_offset and not partition.replica.is_leader
     )
+
+
+def _is_empty_follower(partition: LocalPartition) -> bool:
+    """Whether a follower of a tiered partition knows no epochs yet. It checks a consumer's once it has records."""
+    log = partition.log
+    return log.config.remote_storage_enable and log.latest_epoch < 0 and not partition.replica.is_leader
 
 
 def _for_consumer(
