@@ -36,7 +36,7 @@ def offset_at(server, timestamp):
 
 
 def objects(tmp_path):
-    return [path for path in (tmp_path / "store").rglob("*") if path.is_file()]
+    return list((tmp_path / "store").glob("*/*"))
 
 
 def write_transactions(server):

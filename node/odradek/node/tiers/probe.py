@@ -16,6 +16,8 @@ from odradek.node.requests.router import Router, after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.tiers import ProbeStep, ProbeStoreRequest, ProbeStoreResponse
 
+PROBES: Final = "probes/"
+"""How the names of the small objects begin."""
 _STEP_TIMEOUT_S: Final = 4.0
 _REQUEST_TIMEOUT_S: Final = _STEP_TIMEOUT_S + 2.0
 
@@ -62,7 +64,7 @@ def _other_url(responses: Mapping[int, ProbeStoreResponse]) -> str:
 
 async def take_step(store: RemoteStore, url: str, request: ProbeStoreRequest) -> ProbeStoreResponse:
     """Do this broker's part in one step of a test."""
-    name = f"probes/{request.test_id.hex()}-{request.writer_id}"
+    name = f"{PROBES}{request.test_id.hex()}-{request.writer_id}"
     problem = ""
     try:
         async with asyncio.timeout(_STEP_TIMEOUT_S):

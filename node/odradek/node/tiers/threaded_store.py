@@ -12,11 +12,13 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from queue import SimpleQueue
 from typing import Final, TypeVar, cast
 
 from odradek.common.object_store.opening import open_store
 from odradek.common.object_store.store import StoreUnavailableError
+from odradek.node.tiers.folder_store import FolderStore
 
 T = TypeVar("T")
 
@@ -30,7 +32,7 @@ class ThreadedStore:
     """The `RemoteStore` of a real node. Raises ValueError if the URL or a variable `AWS_*` is wrong."""
 
     def __init__(self, url: str) -> None:
-        self._store = open_store(url, self._on_waiting)
+        self._store = FolderStore(Path(url)) if Path(url).is_absolute() else open_store(url, self._on_waiting)
         self._reads = _StoreThreads(_READS_MAX)
         self._changes = _StoreThreads(_CHANGES_MAX)
         self.waiting_reason = ""

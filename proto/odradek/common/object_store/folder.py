@@ -27,14 +27,19 @@ _OF_LOST_MOUNT: Final = (errno.ESTALE, errno.ETIMEDOUT, errno.ENOTCONN, errno.EH
 
 
 class Folder:
-    """A store in a local folder. Only their owner may read its files, as they have records and hashed passwords."""
+    """A store in a local folder. Only their owner may read its files, as they have records and hashed passwords.
 
-    def __init__(self, path: Path, check: Callable[[], None] = lambda: None) -> None:
+    A file is written in the folder `temporaries`, or else beside its place, and then renamed."""
+
+    def __init__(
+        self, path: Path, check: Callable[[], None] = lambda: None, temporaries: Path | None = None
+    ) -> None:
         self._path = path
         self._check = check
+        self._temporaries = temporaries
 
     def checked(self, check: Callable[[], None]) -> Folder:
-        return Folder(self._path, check)
+        return Folder(self._path, check, self._temporaries)
 
     def read(self, name: str) -> bytes:
         with _explained(self._path / name) as path:
@@ -60,14 +65,17 @@ class Folder:
 
     def _replace(self, name: str, data: bytes) -> None:
         path = self._path / name
-        _make_folder(path.parent)
-        descriptor, temporary = tempfile.mkstemp(".tmp", f"{path.name}.", path.parent)
+        temporaries = self._temporaries or path.parent
+        _make_folder(temporaries)
+        descriptor, temporary = tempfile.mkstemp(".tmp", f"{path.name}.", temporaries)
         try:
             with open(descriptor, "wb") as file:
                 _keep_owner(descriptor, path)
                 if name.startswith("locks/"):
                     self._share_lock(descriptor)
                 _write_durably(file, data)
+            if self._temporaries is not None:
+                _make_folder(path.parent)
             _when_free(lambda: os.replace(temporary, path))
         except OSError as error:
             with suppress(OSError):

@@ -55,7 +55,7 @@ def test_describe_shows_each_tier_and_previews_count_both(node, alone):
 
 def test_the_advice_on_a_lost_object_lets_consumers_go_on(node, alone, tmp_path):
     server, grpc = node
-    min(path for path in (tmp_path / "store").rglob("*") if path.is_file()).unlink()
+    min((tmp_path / "store").glob("*/*/*")).unlink()
     server.stop()
     server.start()
 
