@@ -115,3 +115,12 @@ def test_only_the_first_topic_needs_the_store(outage, cause):
         assert not stage.bucket.objects
         vars(stage.bucket).update(outage)
         assert refusal(stage, name="second") is None
+
+
+@pytest.mark.parametrize("is_away", [False, True])
+def test_a_broker_that_cannot_read_its_bucket_says_so_at_its_start(caplog, is_away):
+    stage = TieredStage()
+    stage.bucket.is_away = is_away
+    with stage:
+        assert ("tiered storage cannot read s3://bucket: the bucket is away" in caplog.text) == is_away
+        assert ("tiered storage" in caplog.text) == is_away

@@ -374,7 +374,9 @@ class FetchReader:
         if isinstance(found, ErrorCode):
             fetch.has_remote_error = True
             return PartitionRead(read.asked, found, keeps_waiting=True)
-        if not found.records:  # the response is full, and further loads would displace what the next one needs
+        if (
+            not found.records
+        ):  # the response is full, and further loads would displace what the next one needs
             fetch.remote_room = 0
             return read
         if len(found.records) == HEADER_SIZE and found.end_offset < read.end_offset:

@@ -155,12 +155,18 @@ async def register_broker(
 
 
 def _check_store(node: Node) -> None:
-    """Raise ConfigError if topics have tiered storage, and this broker lacks their store.
+    """Raise ConfigError if topics have tiered storage, and this broker lacks their store. Else begin to test it."""
+    url = node.image.remote_storage_url
+    if url and url != node.config.remote_storage_url:
+        _on_other_store(node, url)
+    if node.tiers is not None:
+        node.tiers.on_start()
+
+
+def _on_other_store(node: Node, url: str) -> None:
+    """Refuse to start if the cluster's store `url` is in use.
 
     Objects that only wait for their deletion do not stop the start, because their store may be gone for good."""
-    url = node.image.remote_storage_url
-    if not url or url == node.config.remote_storage_url:
-        return
     if node.image.url_in_use():
         raise ConfigError(
             f"topics of this cluster keep their old records in {url}, so this broker needs"

@@ -6,7 +6,8 @@ The log keeps one start offset, the local one. What lies before it is a list of 
 Begin with `service`, which connects the parts. `uploads` writes objects in the format of `object_format`, `retention`
 frees both tiers, and `deletion` removes dropped objects. `reads` and `search` serve consumers from `cache`.
 `status` and `lost_objects` have what an operator sees.
-`filling` makes a restore wait for the uploads.
+`filling` makes a restore wait for the uploads. `stale_leaders` handles a leader that lacks stored records.
+`threaded_store` calls a bucket or a `folder_store`, which `probe` tests before its first use.
 
 Invariants: no local record is deleted before the metadata has its object as stored, or has a first offset above it; an
 object is deleted only because the metadata has it as dropped.

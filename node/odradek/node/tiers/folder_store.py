@@ -20,7 +20,9 @@ from odradek.common.object_store.store import StoreUnavailableError
 from odradek.node.tiers.probe import PROBES
 
 MARK: Final = "odradek-store"
-_MARK_TEXT: Final = b"This folder has the old records of an Odradek cluster. The nodes use it only while it has this file.\n"
+_MARK_TEXT: Final = (
+    b"This folder has the old records of an Odradek cluster. The nodes use it only while it has this file.\n"
+)
 
 
 class FolderStore(Folder):

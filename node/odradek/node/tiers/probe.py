@@ -1,11 +1,13 @@
 """Tests the store before the first topic gets tiered storage: each broker writes, reads and deletes a small object.
 
-Each broker reads what another has written. That refuses a folder which the brokers do not share.
+Each broker reads what another has written. That refuses a folder which the brokers do not share. At its start
+a broker only reads, and a failure is a warning, because an outage of the store must not keep it down.
 """
 
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Mapping
 from typing import Final
 
@@ -15,6 +17,8 @@ from odradek.node.ports import RemoteStore
 from odradek.node.requests.router import Router, after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.tiers import ProbeStep, ProbeStoreRequest, ProbeStoreResponse
+
+log = logging.getLogger(__name__)
 
 PROBES: Final = "probes/"
 """How the names of the small objects begin."""
@@ -86,3 +90,13 @@ async def take_step(store: RemoteStore, url: str, request: ProbeStoreRequest) ->
     if problem:
         return ProbeStoreResponse(error_code=ErrorCode.KAFKA_STORAGE_ERROR, error_message=problem, url=url)
     return ProbeStoreResponse(url=url)
+
+
+async def warn_if_unreadable(store: RemoteStore, url: str) -> None:
+    """Ask for an object that does not exist. That shows wrong keys, a missing bucket and an unmounted folder."""
+    try:
+        await store.read_part(f"{PROBES}absent", 0, 1)
+    except FileNotFoundError:
+        pass
+    except OSError as error:
+        log.warning("tiered storage cannot read %s: %s", url, error)

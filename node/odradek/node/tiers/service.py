@@ -10,8 +10,9 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import OrderedDict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Coroutine, Iterable
 from itertools import zip_longest
+from pathlib import Path
 
 from odradek.common import slices
 from odradek.common.slices import Steps
@@ -23,6 +24,7 @@ from odradek.node.tiers.deletion import ObjectDeletion
 from odradek.node.tiers.filling import filling_refusal
 from odradek.node.tiers.lost_objects import LostObjects
 from odradek.node.tiers.ports import TierPorts
+from odradek.node.tiers.probe import warn_if_unreadable
 from odradek.node.tiers.reads import RemoteReads
 from odradek.node.tiers.retention import RetentionRule, expired_end, freed_end
 from odradek.node.tiers.row_changes import RowChangeError, RowChanges
@@ -55,14 +57,14 @@ class TierService:
         self._lost = LostObjects(ports, self.cache)
         self._due: OrderedDict[tuple[str, int], None] = OrderedDict()
         self._has_due = asyncio.Event()
-        self._trims: dict[asyncio.Task[None], None] = {}
+        self._tasks: dict[asyncio.Task[None], None] = {}
         self._visits = asyncio.create_task(self._visit_all_due())
         self._timer = ports.new_timer(self._on_check)
         self._timer.schedule(self._timer.monotonic_ms() + ports.config.log_retention_check_interval_ms)
 
     def stop(self) -> None:
         self._timer.cancel()
-        for task in self._visits, *self._trims:
+        for task in self._visits, *self._tasks:
             task.cancel()
         self.uploads.stop()
         self.stale_leaders.stop()
@@ -113,9 +115,12 @@ class TierService:
                 error = ErrorCode.NOT_LEADER_OR_FOLLOWER
             on_end(error)
 
-        task = asyncio.create_task(trim())
-        self._trims[task] = None
-        task.add_done_callback(self._trims.pop)
+        self._begin(trim())
+
+    def _begin(self, work: Coroutine[None, None, None]) -> None:
+        task = asyncio.create_task(work)
+        self._tasks[task] = None
+        task.add_done_callback(self._tasks.pop)
 
     def _still_leads(self, partition: LocalPartition, leader_epoch: int) -> bool:
         return self._replicas.leads_tiered(partition) and partition.replica.leader_epoch == leader_epoch
@@ -133,6 +138,12 @@ class TierService:
         return ErrorCode.NONE
 
     # -- events
+
+    def on_start(self) -> None:
+        """Check the store in the background, unless it is a folder that the first tiered topic has yet to create."""
+        url = self._ports.config.remote_storage_url
+        if not Path(url).is_absolute() or self._ports.image().url_in_use():
+            self._begin(warn_if_unreadable(self.store, url))
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         self._rows.on_image()

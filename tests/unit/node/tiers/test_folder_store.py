@@ -53,7 +53,9 @@ async def test_a_folder_that_is_away_is_unavailable(store, folder, has_mount_poi
 
 
 @pytest.mark.parametrize("is_repeated", [False, True])
-async def test_a_killed_write_leaves_nothing_once_its_object_is_written_or_deleted(store, folder, is_repeated):
+async def test_a_killed_write_leaves_nothing_once_its_object_is_written_or_deleted(
+    store, folder, is_repeated
+):
     await probe(store)
     empty = contents(folder)
     with patch.object(os, "replace", side_effect=RuntimeError("killed")), pytest.raises(RuntimeError):
