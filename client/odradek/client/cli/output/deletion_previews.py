@@ -69,8 +69,11 @@ async def records_lost(
 async def _times(
     options: argparse.Namespace, offsets: Mapping[TopicPartition, int], before: Mapping[TopicPartition, int]
 ) -> dict[TopicPartition, int]:
-    """Read the timestamp of each partition's first record in the offset range from `offsets` up to `before`."""
+    """Read the timestamp of each partition's first record in the offset range from `offsets` up to `before`.
+
+    Records that cannot be read have no time: `trim-prefix` is the way past a damaged or lost range."""
     from odradek.client.consumer import Consumer
+    from odradek.client.errors import OdradekError
     from odradek.client.records import Position
 
     if not offsets:
@@ -84,7 +87,7 @@ async def _times(
         security=security,
         partitions={tp: Position.at(offset) for tp, offset in offsets.items()},
     ) as consumer:
-        with suppress(TimeoutError):
+        with suppress(TimeoutError, OdradekError):
             async with asyncio.timeout(_READ_S):
                 while left:
                     for record in await consumer.poll():
