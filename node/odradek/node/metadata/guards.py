@@ -100,7 +100,7 @@ def config_change(
     image: MetadataImage, resource: ConfigResource, changes: Mapping[str, str | None]
 ) -> Refusal | None:
     """`changes` has the configs that get another value, and None for those that are removed."""
-    kind, name = resource
+    kind, _ = resource
     if resource == (ResourceType.TOPIC, SCHEMAS_TOPIC) and image.has_schemas:
         if all(config.endswith(".throttled.replicas") for config in changes):
             return None
