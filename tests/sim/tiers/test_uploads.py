@@ -205,3 +205,19 @@ def test_an_unclean_leader_drops_its_own_records_at_stored_offsets():
         stage.start(first)
         stage.wait(15)
         assert stage.values("t") == [b"y"] * 10
+
+
+def test_a_starting_node_opens_no_log_before_its_metadata_is_current():
+    """It may still hold a topic that was deleted, whose log the start then removes."""
+    with TieredStage(brokers=3, has_controller=False) as stage:
+        stage.create_tiered("t")
+        stage.fill("t", 22)
+        stage.node.broker._node.quorum.metadata.take_snapshot()
+        stage.wait(1)
+        for node in stage.cluster.nodes:
+            node.kill()
+        stage.node.start()
+        stage.wait(5)
+        starting = stage.node.broker._node
+        assert starting.image.is_tiered("t")
+        assert not starting.replicas.opened()

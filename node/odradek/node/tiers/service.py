@@ -60,7 +60,6 @@ class TierService:
         self._tasks: dict[asyncio.Task[None], None] = {}
         self._visits = asyncio.create_task(self._visit_all_due())
         self._timer = ports.new_timer(self._on_check)
-        self._timer.schedule(self._timer.monotonic_ms() + ports.config.log_retention_check_interval_ms)
 
     def stop(self) -> None:
         self._timer.cancel()
@@ -146,6 +145,8 @@ class TierService:
             self._begin(warn_if_unreadable(self.store, url))
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        # The checks begin with the first image. Until then the node's metadata may be long outdated.
+        self._timer.schedule(self._timer.monotonic_ms() + self._ports.config.log_retention_check_interval_ms)
         self._rows.on_image()
         self.stale_leaders.on_image(image)
         if not image.remote_storage_url:
