@@ -12,6 +12,8 @@ from tests.sim.tiers.staged import (
     TieredStage,
 )
 
+from odradek.node.tiers import uploads
+
 
 @pytest.fixture
 def stage():
@@ -221,3 +223,26 @@ def test_a_starting_node_opens_no_log_before_its_metadata_is_current():
         starting = stage.node.broker._node
         assert starting.image.is_tiered("t")
         assert not starting.replicas.opened()
+
+
+def test_a_filled_partition_learns_of_an_outage_before_its_turn(stage, monkeypatch):
+    """Each attempt takes a minute to fail, and a promotion or a restore would wait for that of every partition."""
+    monkeypatch.setattr(uploads, "_WORKERS", 1)
+    stage.restart()
+    stage.create_tiered("t")
+    stage.create_tiered("queued")
+    stage.bucket.is_away = True
+    stage.bucket.delay_s = 60
+    stage.fill("t", 6)
+    stage.fill("queued", 30)
+    node = stage.node.broker._node
+
+    def refusal():
+        return node.tiers.filling_refusal(node.replicas.find("queued", 0)).error.name
+
+    assert refusal() == "THROTTLING_QUOTA_EXCEEDED"
+    stage.wait(60)
+    assert refusal() == "KAFKA_STORAGE_ERROR"
+    stage.bucket.is_away = False
+    stage.wait(60)
+    assert refusal() == "THROTTLING_QUOTA_EXCEEDED", "one of its five segments is stored"

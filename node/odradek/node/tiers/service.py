@@ -102,7 +102,8 @@ class TierService:
         waiting = self.uploads.waiting.get(partition)
         if waiting is None:
             return None
-        return filling_refusal(partition, self._replicas.tier_of(partition), waiting.problem)
+        problem = waiting.problem or self.uploads.store_problem
+        return filling_refusal(partition, self._replicas.tier_of(partition), problem)
 
     def trim_then(self, partition: LocalPartition, offset: int, on_end: Callable[[ErrorCode], None]) -> None:
         """Raise the first offset of a partition that is led here. Without an error, `on_end` raises the local start."""

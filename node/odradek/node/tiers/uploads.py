@@ -57,6 +57,8 @@ class Uploads:
         self._object_bytes_max = min(TIERED_BYTES_MAX, ports.memory.limit_bytes // _MEMORY_SHARE // _WORKERS)
         self.waiting: dict[LocalPartition, WaitingUpload] = {}
         """Each of these is in the queue, with a worker, or in a pause."""
+        self.store_problem = ""
+        """Why the latest write has failed, if it has. Partitions in the queue may have yet to find that out."""
         self._queue: asyncio.Queue[LocalPartition] = asyncio.Queue()
         self._buffers = SpareBuffers(ports.memory, ports.new_timer)
         self._warnings = RateLimitedLog(log)
@@ -87,7 +89,7 @@ class Uploads:
                 pause_s = _FIRST_PAUSE_S
                 continue
             except (OSError, DiskError, SegmentCopyError, RowChangeError) as error:
-                self._on_failure(partition, str(error) or "the store has not answered")
+                self._on_failure(partition, _describe(error))
             except Exception as error:
                 log.exception("bug: an upload of %s failed", partition)
                 self._on_failure(partition, repr(error))
@@ -143,8 +145,7 @@ class Uploads:
                 return False
             claim.hold(len(copy.data))
             remote = await self._begin(partition, leader_epoch, copy)
-            async with asyncio.timeout(_WRITE_TIMEOUT_S):
-                await self._ports.store.write(remote.name(partition.topic_id, partition.index), copy.data)
+            await self._write(remote.name(partition.topic_id, partition.index), copy.data)
         finally:
             claim.release()
         self._buffers.give(buffer)  # not after a failure, as that write may still be running
@@ -152,6 +153,15 @@ class Uploads:
         key = partition.topic_id, partition.index
         await self._rows.make(key, TierChange.STORE, leader_epoch=leader_epoch, remote=remote)
         return True
+
+    async def _write(self, name: str, data: bytearray) -> None:
+        try:
+            async with asyncio.timeout(_WRITE_TIMEOUT_S):
+                await self._ports.store.write(name, data)
+        except OSError as error:
+            self.store_problem = _describe(error)
+            raise
+        self.store_problem = ""
 
     async def _begin(self, partition: LocalPartition, leader_epoch: int, copy: Copy) -> RemoteObject:
         """Return the begun object for a copy. A retry keeps that of the earlier attempt, so an outage adds no rows."""
@@ -169,3 +179,7 @@ class Uploads:
         if begun is None or begun != remote._replace(token=begun.token):
             return None
         return begun
+
+
+def _describe(error: Exception) -> str:
+    return str(error) or "the store has not answered"
