@@ -319,6 +319,31 @@ def test_a_full_response_loads_no_further_blocks(monkeypatch, remote_bytes_max, 
         assert stage.bucket.bytes_read < 1.5 * sum(map(len, stage.bucket.objects.values()))
 
 
+def test_a_session_serves_in_turn_more_partitions_than_it_loads_or_returns(stage, monkeypatch):
+    monkeypatch.setattr(fetch, "REMOTE_LOADS_MAX", 2)
+    monkeypatch.setattr(fetch, "REMOTE_BYTES_MAX", 100)
+    names = "abcde"
+    for name in names:
+        stage.create_tiered(name)
+        stage.fill(name, 22)
+    moved = dict.fromkeys(names, 0)
+    served = []
+    session_id = 0
+    for epoch in range(2 * len(names)):
+        topics = [
+            {"topic": name, "partitions": [{"fetch_offset": offset, "partition_max_bytes": 1 << 20}]}
+            for name, offset in moved.items()
+        ]
+        session = {"session_id": session_id, "session_epoch": epoch}
+        response = stage.ask("FETCH", 12, topics=topics, min_bytes=1, max_wait_ms=500, **session)
+        session_id = response.session_id
+        (name,) = (one.topic for one in response.responses if one.partitions[0].records)
+        served.append(name)
+        moved = {name: served.count(name)}
+        stage.wait(0.1)
+    assert set(served) == set(names)
+
+
 def test_a_new_follower_without_records_resets_no_consumer():
     with TieredStage(brokers=2) as stage:
         stage.create_tiered("t")
