@@ -123,9 +123,8 @@ class GroupReading:
         if group.kind == SHARE:
             await self._read_start_offsets(group, listing.broker)
             subscribed = await self._subscribed(group, listing.broker) if listing.has_members else set()
-            self.shared_topics[name] = subscribed.intersection(self._topics) | {
-                key[0] for key in group.offsets
-            }
+            with_offsets = {topic for topic, _ in group.offsets}
+            self.shared_topics[name] = subscribed.intersection(self._topics) | with_offsets
         else:
             await self._read_offsets(group, listing.broker)
         if self._with_activity and listing.has_members:

@@ -83,6 +83,7 @@ class FetchParams:
     disk_waits_left: int = DISK_WAITS_MAX
     skips_cold: bool = False
     remote_room: int = REMOTE_BYTES_MAX
+    """How many more bytes of tiered records the response may get. 0 once a tiered batch has not fitted."""
     remote_loads_left: int = REMOTE_LOADS_MAX
     has_remote_error: bool = False
     view_waiters: ViewWaiters | None = None
@@ -374,9 +375,8 @@ class FetchReader:
         if isinstance(found, ErrorCode):
             fetch.has_remote_error = True
             return PartitionRead(read.asked, found, keeps_waiting=True)
-        if (
-            not found.records
-        ):  # the response is full, and further loads would displace what the next one needs
+        if not found.records:
+            # The batch does not fit, and further loads would displace what the next response needs.
             fetch.remote_room = 0
             return read
         if len(found.records) == HEADER_SIZE and found.end_offset < read.end_offset:

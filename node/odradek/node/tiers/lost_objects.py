@@ -102,12 +102,11 @@ class LostObjects:
 
     async def _check(self, now_ms: int) -> None:
         image = self._ports.image()
-        is_own_task = (
-            bool(image.live_brokers) and image.live_brokers[0].broker_id == self._ports.config.node_id
-        )
+        brokers = image.live_brokers
+        has_lowest_id = bool(brokers) and brokers[0].broker_id == self._ports.config.node_id
         try:
             await self._read_again()
-            if is_own_task and now_ms >= self._listing_due_ms:
+            if has_lowest_id and now_ms >= self._listing_due_ms:
                 for key in image.tiers:
                     await self._compare_with_listing(key)
                 self._listing_due_ms = now_ms + _LISTING_INTERVAL_MS

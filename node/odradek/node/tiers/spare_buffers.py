@@ -30,7 +30,7 @@ class SpareBuffers:
         return self._remove(-1) if self._spare else bytearray()
 
     def give(self, buffer: bytearray) -> None:
-        """Keep a buffer, unless an earlier attempt of its upload is still sending from it."""
+        """Keep a buffer, unless a request that the store has given up is still sending from it."""
         try:
             buffer.pop()  # Python refuses this while any view of the buffer exists
         except BufferError:

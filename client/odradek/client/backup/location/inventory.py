@@ -215,6 +215,7 @@ class Inventory:
                 del self.sizes[name]
 
     def has(self, chunk: BackupChunk) -> bool:
+        """Whether a chunk's file is stored and intact. A span's files are, as any new damage unfolds it."""
         if is_span(chunk):
             return True
         name = name_of(chunk)
@@ -266,10 +267,11 @@ class Inventory:
         return self.settled.has_spans and not self.damaged <= self._damaged_at_fold
 
     def may_need_damaged_file(self) -> bool:
-        """Whether the newest backup may do so."""
-        return self._may_have_damaged_span() or not self.damaged.isdisjoint(
-            files_of(self.sources[0].manifest)
-        )
+        """Whether the newest backup may need a file that is damaged."""
+        if not self.damaged:
+            return False
+        needed = files_of(self.sources[0].manifest)
+        return self._may_have_damaged_span() or not self.damaged.isdisjoint(needed)
 
     async def update_catalog(self, archive: Archive) -> None:
         """Bring the catalog up to date if there is one. A failure only costs later commands some time."""

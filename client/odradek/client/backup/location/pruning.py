@@ -53,8 +53,9 @@ class Pruner:
         self._settled_users: dict[str, int] = {}
         """Takes the place of `_users` for the files of spans. These all stay until `_settled` is replaced."""
         self._span_users: dict[SpanStart, int] = {}
+        """The bits of the backups that have each span, and so need its files too."""
         self._stale_bits = 0
-        """Those of forgotten backups that the two tables above still have."""
+        """The bits of forgotten backups that the two tables above still have. No new backup may get one."""
 
     def forget_all(self) -> None:
         """Free the memory, while nothing may be deleted."""

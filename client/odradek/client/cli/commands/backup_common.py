@@ -77,9 +77,8 @@ def open_location(options: argparse.Namespace) -> Iterator[ObjectStore]:
 def _return_freed_chunks() -> None:
     """Keep glibc from holding on to freed chunks, in a heap for each thread. That would double the memory."""
     heaps.share_one_heap()
-    heaps.return_freed(
-        buffer_bytes=4 << 20, spare_bytes=16 << 20
-    )  # 4 MiB: below a chunk, and above a request
+    # 4 MiB is less than a chunk, and more than a request.
+    heaps.return_freed(buffer_bytes=4 << 20, spare_bytes=16 << 20)
 
 
 @asynccontextmanager
