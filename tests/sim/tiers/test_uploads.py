@@ -223,6 +223,8 @@ def test_a_starting_node_opens_no_log_before_its_metadata_is_current():
         starting = stage.node.broker._node
         assert starting.image.is_tiered("t")
         assert not starting.replicas.opened()
+        stage.start(*stage.cluster.nodes[1:])
+        assert stage.read_from("t", 0) == list(range(22))
 
 
 def test_a_filled_partition_learns_of_an_outage_before_its_turn(stage, monkeypatch):
