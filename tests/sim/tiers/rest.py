@@ -58,10 +58,15 @@ def lagging_replicas(watch: TierWatch, cluster: Cluster, tp: TopicPartition) -> 
         return
     yield from _lagging_leader(watch, nodes[place.leader], leader)
     start = leader.log.log_start_offset
-    expected = local_batches(nodes[place.leader], leader, start)
+    stored_end = watch.row(watch.key_of(tp)).end_offset
     for node in nodes.values():
         partition = replica_on(node, tp)
-        if partition is None or local_batches(node, partition, start) != expected:
+        if partition is None:
+            yield f"{tp} is not open on {node}"
+            continue
+        # An earlier leader may have freed stored records that this one still has.
+        common = max(start, min(partition.log.log_start_offset, stored_end))
+        if local_batches(node, partition, common) != local_batches(nodes[place.leader], leader, common):
             yield f"{tp} differs between {node} and its leader"
         elif any(end <= start for _, end in pairwise(segment_files(node, partition))):
             yield f"{tp} has segments below offset {start} on {node}"
