@@ -78,6 +78,7 @@ class Image:
     brokers: dict[int, Broker] = field(default_factory=dict)
     configs: dict[str, LogConfig] = field(default_factory=dict)
     features: dict[str, int] = field(default_factory=dict)
+    tiers: dict = field(default_factory=dict)
 
     def topic(self, name):
         return next((topic for topic in self.topics_by_id.values() if topic.name == name), None)
@@ -116,6 +117,8 @@ def delta_between(before, after):
 
 class Node:
     """One node of the world, from a start to its end."""
+
+    tiers = None
 
     def __init__(self, cluster, node_id, disk):
         self.cluster = cluster

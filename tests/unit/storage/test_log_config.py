@@ -161,6 +161,7 @@ def test_defaults_from_a_broker():
     assert config.preallocate is True
 
 
-def test_tiered_storage_is_refused_not_ignored():
-    with pytest.raises(ConfigError, match="tiered storage"):
-        parse_topic_configs({"remote.storage.enable": "true"})
+def test_local_retention_defaults_to_that_of_both_tiers():
+    tiered = {"remote.storage.enable": "true", "retention.ms": "5", "retention.bytes": "7"}
+    config = parse_topic_configs(tiered | {"local.retention.ms": "3"})
+    assert (config.local_ms, config.local_bytes) == (3, 7)
