@@ -265,7 +265,7 @@ class Consumer(TierClient):
         """Go to the first record at or after a time, or to the newest one."""
         key = self._watch.key_of(self.tp)
         twin = self._watch.twins[key]
-        known_end = twin.end_offset
+        known_end = self._watch.end_known_to_leaders(self.tp)
         found = await self._list(timestamp)
         first = self._watch.row(key).first_offset
         name = "T7 a seek by time finds what it would without tiers"

@@ -72,6 +72,16 @@ class TierWatch:
     def exists(self, key: TierKey) -> bool:
         return key[0] in self.image.topics_by_id
 
+    def end_known_to_leaders(self, tp: TopicPartition) -> int:
+        """Return the committed end, or that of a deposed leader, which answers until it learns of its successor."""
+        leader_epoch = self.image.partition(*tp).leader_epoch
+        ends = [self.twins[self.key_of(tp)].end_offset]
+        for node in self._world.cluster.brokers:
+            partition = None if node.broker is None else node.broker._node.replicas.get(*tp)
+            if partition and partition.replica.is_leader and partition.replica.leader_epoch < leader_epoch:
+                ends.append(partition.replica.high_watermark)
+        return min(ends)
+
     def latest_ms(self) -> int:
         """Return a time that no node's clock has passed."""
         ahead_ms = max(offset_ms for node in self._world.cluster.nodes for _, offset_ms in node.clock.offsets)
