@@ -230,7 +230,7 @@ class FetchReader:
         is_consumer = fetch.replica_id < 0
         start = self._replicas.first_offset(partition) if is_consumer else log.log_start_offset
         offsets = partition.replica.offsets.high_watermark, partition.replica.offsets.last_stable, start
-        if _needs_leader(partition, offset):
+        if self._is_for_another_node(partition, offset, last_epoch):
             return PartitionRead(asked, ErrorCode.NOT_LEADER_OR_FOLLOWER)
         rack = fetch.request.rack_id
         if rack and is_consumer and self._replication.is_rack_aware and partition.replica.is_leader:
@@ -252,6 +252,16 @@ class FetchReader:
             # There may be another leader with more records, and the consumer would reset its position.
             return PartitionRead(asked, ErrorCode.NOT_LEADER_OR_FOLLOWER)
         return PartitionRead(asked, ErrorCode.OFFSET_OUT_OF_RANGE, (-1, -1, start))
+
+    def _is_for_another_node(self, partition: LocalPartition, offset: int, last_epoch: int) -> bool:
+        """Whether the client may know a later leader, or asks a follower for records that may be in tiered storage.
+
+        Only the leader reads from the store, and only its metadata surely has the first offset."""
+        if self._replicas.may_have_missed(partition, last_epoch):
+            return True
+        log = partition.log
+        is_remote = log.config.remote_storage_enable and offset < log.log_start_offset
+        return is_remote and not partition.replica.is_leader
 
     def _read_internal(
         self, fetch: FetchParams, asked: FetchPartition, room: int, is_first: bool
@@ -446,16 +456,6 @@ def _usual_partition(fetch: FetchParams, asked: FetchPartition) -> LocalPartitio
     if follower is None or follower.broker_epoch != fetch.request.replica_state.replica_epoch:
         return None
     return partition
-
-
-def _needs_leader(partition: LocalPartition, offset: int) -> bool:
-    """Whether a follower is asked for records that may be in tiered storage.
-
-    Only the leader reads from the store, and only its metadata surely has the first offset."""
-    log = partition.log
-    return (
-        log.config.remote_storage_enable and offset < log.log_start_offset and not partition.replica.is_leader
-    )
 
 
 def _is_empty_follower(partition: LocalPartition) -> bool:

@@ -268,6 +268,12 @@ class Replicas:
         """Whether this broker's lease from the controller is valid, so that it cannot have been replaced as leader."""
         return self._ports.is_lease_held()
 
+    def may_have_missed(self, partition: LocalPartition, leader_epoch: int) -> bool:
+        """Whether a client's leader epoch may be that of a successor, of which this broker has not heard.
+
+        Told that its epoch is unknown, a consumer would reset its position."""
+        return leader_epoch > partition.replica.leader_epoch and not self.is_lease_held
+
     # -- tiered storage
 
     def tier_of(self, partition: LocalPartition) -> TierImage:

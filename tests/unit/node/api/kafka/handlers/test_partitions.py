@@ -3,6 +3,8 @@ import asyncio
 from tests.unit.node.api.kafka.handlers.responses import error, pick
 
 from odradek.node.controller.partitions.reassignment import NewReassignment
+from odradek.node.partition.replicas import Replicas
+from odradek.proto.kafka.errors import ErrorCode
 from odradek.storage.disk.port import DiskError
 
 LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
@@ -151,3 +153,21 @@ async def test_a_producer_id_needs_a_valid_request_and_a_controller(kafka, monke
         assert await producer_id(kafka) == "COORDINATOR_LOAD_IN_PROGRESS"
     monkeypatch.undo()
     assert await producer_id(kafka) == 0
+
+
+async def test_a_leader_without_a_lease_resets_no_consumer_of_a_later_epoch(kafka, monkeypatch):
+    """librdkafka goes back to a cut-off leader when its successor fails, with the successor's epoch."""
+    await kafka.create("t")
+    await kafka.produce(1, 2)
+
+    async def answers():
+        validation = [{"topic": "t", "partitions": [{"leader_epoch": 1}]}]
+        (validated,) = (await kafka.ask("OFFSET_FOR_LEADER_EPOCH", topics=validation)).topics[0].partitions
+        position = [{"topic": "t", "partitions": [{"fetch_offset": 9, "last_fetched_epoch": 1}]}]
+        (fetched,) = (await kafka.ask("FETCH", 12, topics=position)).responses[0].partitions
+        return [ErrorCode(one.error_code).name for one in (validated, fetched)]
+
+    assert await answers() == ["NONE", "OFFSET_OUT_OF_RANGE"]
+    monkeypatch.setattr(Replicas, "is_lease_held", False)
+    assert await answers() == ["NOT_LEADER_OR_FOLLOWER"] * 2
+    assert await end_of_epoch(kafka) == (0, 2)
