@@ -276,7 +276,8 @@ def offset_for_leader_epoch(
                 result.error_code = error
             elif partition.log.is_offline:
                 result.error_code = ErrorCode.KAFKA_STORAGE_ERROR
-            elif partition.log.config.restore_id or node.replicas.may_have_missed(partition, at.leader_epoch):  # the consumer would take the missing records for truncated
+            elif partition.log.config.restore_id or node.replicas.may_have_missed(partition, at.leader_epoch):
+                # The consumer would take the records that are missing here for truncated.
                 result.error_code = ErrorCode.NOT_LEADER_OR_FOLLOWER
             else:
                 result.leader_epoch, result.end_offset = partition.end_of_epoch_for_consumer(at.leader_epoch)
