@@ -37,3 +37,4 @@ def test_a_topic_shows_its_tiers_and_failing_uploads(tmp_path, new_page):
             expect(cells.last).to_contain_text("The last upload failed")
             assert_accessible(page)
             screenshot(page, "tiers")
+            page.close()  # it polls, and would log an error once the nodes have stopped
