@@ -26,7 +26,7 @@ _SHORT_HISTORY_SEGMENTS = 5
 
 
 class _Shape(NamedTuple):
-    """`segments` is the number of closed ones in each partition."""
+    """The size of a history to read. `segments` counts the closed segments of each partition."""
 
     partitions: int
     segments: int

@@ -199,7 +199,8 @@ def test_an_unclean_leader_drops_its_own_records_at_stored_offsets():
         stage.stop(stage.node)
         stage.start(stage.other)
         stage.wait(15)
-        stage.node, first = stage.other, stage.node
+        first = stage.node
+        stage.node = stage.other
         stage.configure("TOPIC", "t", {"remote.log.copy.disable": "false"})
         stage.fill("t", 12, value=b"y")
         stage.stop(stage.other)

@@ -95,7 +95,7 @@ class ReportTiersResponse(Message, key=10045, versions="0", flexible="0+"):
     error_code: int = int16("0+")
     partitions: list[LeaderTiers] = array("LeaderTiers", "0+")
     lost: list[UnreadableOffsets] = array("UnreadableOffsets", "0+")
-    """The objects that this broker has found missing or corrupt, whoever leads their partitions."""
+    """The objects that this broker has found missing or corrupt, also in partitions that other brokers lead."""
 
 
 class ReportTiersRequest(Request[ReportTiersResponse], key=10045, versions="0", flexible="0+"):
