@@ -319,6 +319,19 @@ def test_a_full_response_loads_no_further_blocks(monkeypatch, remote_bytes_max, 
         assert stage.bucket.bytes_read < 1.5 * sum(map(len, stage.bucket.objects.values()))
 
 
+def test_a_batch_above_the_limit_of_its_partition_keeps_no_later_partition_waiting(stage):
+    """A client without a session may always name its partitions in this order."""
+    stage.create("local")
+    stage.write("local")
+    stage.create_tiered("large")
+    stage.write("large", bytes(300), times=3)
+    stage.fill("t", 22)
+    for _ in range(5):
+        fetched = stage.fetch_all({"local": 0, "large": 0, "t": 0}, bytes_max=200)
+        stage.wait(0.1)
+    assert [one.offsets for one in fetched.values()] == [[0], [], [0, 1]]
+
+
 def test_a_session_serves_in_turn_more_partitions_than_it_loads_or_returns(stage, monkeypatch):
     monkeypatch.setattr(fetch, "REMOTE_LOADS_MAX", 2)
     monkeypatch.setattr(fetch, "REMOTE_BYTES_MAX", 100)

@@ -83,7 +83,7 @@ class FetchParams:
     disk_waits_left: int = DISK_WAITS_MAX
     skips_cold: bool = False
     remote_room: int = REMOTE_BYTES_MAX
-    """How many more bytes of tiered records the response may get. 0 once a tiered batch has not fitted."""
+    """How many more bytes of tiered records the response may get. 0 once it has had no room for a batch."""
     remote_loads_left: int = REMOTE_LOADS_MAX
     has_remote_error: bool = False
     view_waiters: ViewWaiters | None = None
@@ -373,9 +373,8 @@ class FetchReader:
         assert self.remote is not None, f"{partition} is tiered, so this broker has started with a store"
         if fetch.remote_room <= 0 or not fetch.remote_loads_left:
             return read
-        found = self.remote.read(
-            partition, offset, min(limit, fetch.remote_room), read.end_offset, may_exceed_limit
-        )
+        limit = min(limit, fetch.remote_room)
+        found = self.remote.read(partition, offset, limit, read.end_offset, may_exceed_limit)
         if found is None:
             fetch.remote_loads_left -= 1
             if fetch.skips_cold:
@@ -387,7 +386,9 @@ class FetchReader:
             return PartitionRead(read.asked, found, keeps_waiting=True)
         if not found.records:
             # The batch does not fit, and further loads would displace what the next response needs.
-            fetch.remote_room = 0
+            fetch.remote_loads_left -= 1
+            if limit < read.asked.wanted.partition_max_bytes:  # it is the response that is full
+                fetch.remote_room = 0
             return read
         if len(found.records) == HEADER_SIZE and found.end_offset < read.end_offset:
             read.behind_gap = found.end_offset
