@@ -21,8 +21,9 @@ T = TypeVar("T")
 _BUSY_ATTEMPTS: Final = 20
 _BUSY_PAUSE_S: Final = 0.1
 _WHOLE_BYTES_MAX: Final = 12 << 20
-_PIECE_BYTES: Final = 2 << 20
-"""A file above `_WHOLE_BYTES_MAX` is synced in such pieces. Other syncs on its disk would wait behind the whole."""
+_PIECE_BYTES_MIN: Final = 256 << 10
+_PIECE_BYTES_MAX: Final = 4 << 20
+_BYTES_A_SECOND_MIN: Final = 250_000_000
 _OF_LOST_MOUNT: Final = (errno.ESTALE, errno.ETIMEDOUT, errno.ENOTCONN, errno.EHOSTDOWN, errno.EHOSTUNREACH)
 
 
@@ -116,12 +117,22 @@ class Folder:
 
 
 def _write_durably(file: BinaryIO, data: bytes) -> None:
-    piece_bytes = _PIECE_BYTES if len(data) > _WHOLE_BYTES_MAX else _WHOLE_BYTES_MAX
-    for position in range(0, len(data) or 1, piece_bytes):
-        file.write(memoryview(data)[position : position + piece_bytes])
+    """Write and sync a file. A large one is synced in pieces, as other syncs on its disk would wait behind the whole.
+
+    The pieces grow while the write is slow, because each sync takes milliseconds on some disks and on a network."""
+    piece_bytes = _PIECE_BYTES_MIN if len(data) > _WHOLE_BYTES_MAX else _WHOLE_BYTES_MAX
+    rest = memoryview(data)
+    began_s = time.monotonic()
+    while len(rest) > piece_bytes:
+        file.write(rest[:piece_bytes])
         file.flush()
-        is_last = position + piece_bytes >= len(data)
-        sync_descriptor(file.fileno(), data_only=not is_last)
+        sync_descriptor(file.fileno(), data_only=True)
+        rest = rest[piece_bytes:]
+        is_slow = len(data) - len(rest) < (time.monotonic() - began_s) * _BYTES_A_SECOND_MIN
+        piece_bytes = min(2 * piece_bytes, _PIECE_BYTES_MAX) if is_slow else _PIECE_BYTES_MIN
+    file.write(rest)
+    file.flush()
+    sync_descriptor(file.fileno(), data_only=False)
 
 
 @contextmanager

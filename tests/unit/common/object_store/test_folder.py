@@ -2,6 +2,7 @@
 
 import errno
 import os
+from types import SimpleNamespace
 
 import pytest
 
@@ -83,11 +84,18 @@ def test_a_file_that_root_replaces_keeps_its_owner(tmp_path, monkeypatch):
     assert owners == [(old.st_uid, old.st_gid)]
 
 
-@pytest.mark.parametrize(("size", "synced_sizes"), [(0, [0]), (10, [10]), (11, [4, 8, 11]), (12, [4, 8, 12])])
-def test_only_a_large_file_is_synced_in_pieces(tmp_path, monkeypatch, size, synced_sizes):
+@pytest.mark.parametrize(
+    ("size", "sync_s", "synced_sizes"),
+    [(0, 0, [0]), (10, 0, [10]), (11, 0, [4, 8, 11]), (12, 0, [4, 8, 12]), (50, 1, [4, 12, 28, 44, 50])],
+)
+def test_only_a_large_file_is_synced_in_pieces_which_grow_on_a_slow_disk(
+    tmp_path, monkeypatch, size, sync_s, synced_sizes
+):
     syncs = []
     monkeypatch.setattr(store, "_WHOLE_BYTES_MAX", 10)
-    monkeypatch.setattr(store, "_PIECE_BYTES", 4)
+    monkeypatch.setattr(store, "_PIECE_BYTES_MIN", 4)
+    monkeypatch.setattr(store, "_PIECE_BYTES_MAX", 16)
+    monkeypatch.setattr(store, "time", SimpleNamespace(monotonic=lambda: len(syncs) * sync_s))
     monkeypatch.setattr(store, "_sync", lambda folder: None)
     monkeypatch.setattr(store, "sync_descriptor", lambda fd, data_only: syncs.append(os.fstat(fd).st_size))
     folder = store.Folder(tmp_path)
