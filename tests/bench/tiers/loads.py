@@ -25,6 +25,17 @@ WRITES = Scenario(
             [KAFKA],
         ),
         Load(
+            "writes-urgent",
+            writes.rate_with_small_disk,
+            [
+                Line("Greatest rate while the uploads must keep up", "MB/s"),
+                Line("The same against that without tiers", OF_THE_RATE),
+                Line("Closed segments that then wait after the last write", "%"),
+            ],
+            [KAFKA],
+            Runs.COLD,  # `writes-rate` is its warm-up
+        ),
+        Load(
             "writes-latency",
             writes.latency,
             [

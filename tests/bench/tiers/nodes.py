@@ -25,7 +25,7 @@ _PROPERTIES = (
     kafka_load.BULK_PROPERTIES | kafka_load.PROMPT_GROUPS | {"log.retention.check.interval.ms": "1000"}
 )
 _OF_KAFKA = {"remote.log.manager.task.interval.ms": "100"}
-"""Odradek uploads a segment as soon as it is closed. With a longer interval, Kafka would do so after the writes."""
+"""Odradek notices a closed segment at once. With a longer interval, Kafka would do so after the writes."""
 
 
 class TieredStage(Stage):

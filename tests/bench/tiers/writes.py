@@ -27,9 +27,12 @@ class _Writes(NamedTuple):
     batch_records: int
     requests: int
     interval_s: float = 0.0
+    frees_disk: bool = False
+    """Whether the topic with tiers has a local retention below one segment, so that each upload is urgent."""
 
 
 _AT_FULL_SPEED = _Writes(partitions=6, batch_records=125, requests=2000)
+_WITH_SMALL_DISK = _AT_FULL_SPEED._replace(frees_disk=True)
 _AT_50_MB_A_SECOND = _Writes(partitions=1, batch_records=50, requests=6000, interval_s=0.001)
 
 
@@ -67,6 +70,8 @@ def _send(stage: TieredStage, frame: bytes, requests: int, interval_s: float) ->
 def _write(stage: TieredStage, writes: _Writes, *, is_tiered: bool) -> _Outcome:
     segment_bytes = stage.segment_bytes()
     configs = {"segment.bytes": str(segment_bytes), "remote.storage.enable": str(is_tiered).lower()}
+    if is_tiered and writes.frees_disk:
+        configs["local.retention.bytes"] = str(segment_bytes // 2)
     topic = stage.new_topic(writes.partitions, configs)
     batch = wire.record_batch([os.urandom(RECORD_BYTES) for _ in range(writes.batch_records)])
     frame = wire.request(wire.PRODUCE, 3, 0, wire.produce_body({topic: range(writes.partitions)}, batch))
@@ -111,6 +116,16 @@ def greatest_rate(stage: TieredStage) -> list[float]:
         tiered.waiting_percent,
         plain.cpu_s_a_gigabyte,
         tiered.cpu_s_a_gigabyte,
+    ]
+
+
+def rate_with_small_disk(stage: TieredStage) -> list[float]:
+    """The same writes, while the uploads must keep up with them."""
+    plain, tiered = _without_and_with_tiers(stage, _WITH_SMALL_DISK)
+    return [
+        tiered.megabytes_a_second,
+        tiered.megabytes_a_second / plain.megabytes_a_second,
+        tiered.waiting_percent,
     ]
 
 

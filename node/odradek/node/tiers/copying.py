@@ -7,6 +7,7 @@ replica rolls its segments by itself.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, Wait
@@ -63,11 +64,17 @@ def waiting_segment(partition: LocalPartition, tier: TierImage) -> Segment | Non
 
 
 def copy_segment(
-    log: PartitionLog, segment: Segment, start: int, bytes_max: int, buffer: bytearray
+    log: PartitionLog,
+    segment: Segment,
+    start: int,
+    bytes_max: int,
+    buffer: bytearray,
+    pause_after: Callable[[int], Wait | None],
 ) -> Steps[Copy]:
     """Copy a segment from `start` on into `buffer`, up to about `bytes_max`. Raises SegmentCopyError or DiskError.
 
-    The caller closes the generator if the replica stops leading, or the log's start passes `start`."""
+    `pause_after` gets the size of each block, and may return a pause. The caller closes the generator if the replica
+    stops leading, or the log's start passes `start`."""
     assert log.local is not None, f"{log.name} has a segment, but is not loaded"
     summary = log.local.summary(segment)
     writer = ObjectWriter(buffer)
@@ -82,7 +89,7 @@ def copy_segment(
         writer.add_block(batches[: checked.size], aborted, checked.end_offset, checked.max_timestamp)
         offset = checked.end_offset
         last_epoch = checked.last_epoch
-        yield
+        yield pause_after(checked.size)
 
     trailer_size, trailer_crc = writer.finish()
     max_timestamp = max(place.max_timestamp for place in writer.places)

@@ -13,10 +13,12 @@ from typing import Final
 
 from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
+from odradek.common.slices import Wait
 from odradek.node.metadata.remote_objects import RemoteObject
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.node.tiers.copying import Copy, SegmentCopyError, copy_segment, upload_start, waiting_segment
+from odradek.node.tiers.pace import UploadPace, needs_full_speed, pause_for
 from odradek.node.tiers.ports import TierPorts
 from odradek.node.tiers.row_changes import RowChangeError, RowChanges
 from odradek.node.tiers.spare_buffers import SpareBuffers
@@ -40,8 +42,10 @@ _PAUSE_S_MAX: Final = 10.0
 class WaitingUpload:
     """A partition that has a closed segment to upload."""
 
+    began_ms: int
+    """When the partition began to wait, on the wall clock."""
     since_ms: int
-    """When the partition began to wait, or last had an object stored, on the wall clock."""
+    """The same, or when it last had an object stored."""
     problem: str = ""
     """Why the last attempt has failed."""
     pause_s: float = _FIRST_PAUSE_S
@@ -61,6 +65,7 @@ class Uploads:
         """Why the latest write has failed, if it has. Partitions in the queue may have yet to find that out."""
         self._queue: asyncio.Queue[LocalPartition] = asyncio.Queue()
         self._buffers = SpareBuffers(ports.memory, ports.new_timer)
+        self._pace = UploadPace()
         self._warnings = RateLimitedLog(log)
         self._workers = [asyncio.create_task(self._work()) for _ in range(_WORKERS)]
 
@@ -72,7 +77,8 @@ class Uploads:
     def consider(self, partition: LocalPartition) -> None:
         """Begin to upload a partition's closed segments, if it has any."""
         if partition not in self.waiting and self._next_segment(partition) is not None:
-            self.waiting[partition] = WaitingUpload(self._ports.wall_ms())
+            now_ms = self._ports.wall_ms()
+            self.waiting[partition] = WaitingUpload(began_ms=now_ms, since_ms=now_ms)
             self._queue.put_nowait(partition)
 
     def _next_segment(self, partition: LocalPartition) -> Segment | None:
@@ -107,7 +113,8 @@ class Uploads:
             self._try_later(partition)
         else:
             if await self._upload(partition, segment):
-                self.waiting[partition] = WaitingUpload(self._ports.wall_ms())
+                began_ms = self.waiting[partition].began_ms
+                self.waiting[partition] = WaitingUpload(began_ms=began_ms, since_ms=self._ports.wall_ms())
             self._queue.put_nowait(partition)
 
     def _on_failure(self, partition: LocalPartition, problem: str) -> None:
@@ -135,12 +142,22 @@ class Uploads:
                 and partition.log.offsets.log_start <= start
             )
 
-        buffer = self._buffers.take()
+        def is_urgent() -> bool:
+            behind_ms = self._ports.wall_ms() - self.waiting[partition].began_ms
+            return not is_current() or needs_full_speed(partition, start, behind_ms)
+
+        def pause_after(size: int) -> Wait | None:
+            return None if is_urgent() else pause_for(size)
+
         claim = MemoryClaim(self._ports.memory)
-        claim.hold(max(len(buffer), min(segment.size, self._object_bytes_max)))
         try:
-            copying = copy_segment(partition.log, segment, start, self._object_bytes_max, buffer)
-            copy = await slices.run(slices.as_long_as(is_current, copying))
+            async with self._pace.turn(is_urgent):
+                buffer = self._buffers.take()
+                claim.hold(max(len(buffer), min(segment.size, self._object_bytes_max)))
+                copying = copy_segment(
+                    partition.log, segment, start, self._object_bytes_max, buffer, pause_after
+                )
+                copy = await slices.run(slices.as_long_as(is_current, copying))
             if copy is None:
                 return False
             claim.hold(len(copy.data))
