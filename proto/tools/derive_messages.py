@@ -62,6 +62,7 @@ OWN_APIS = {
     10041: "ChangeTier",
     10043: "ProbeStore",
     10045: "ReportTiers",
+    10047: "ReadObject",
 }
 """Odradek's own requests, whose messages are written by hand."""
 RELEASED_NAMES = {
@@ -81,6 +82,7 @@ OWN_MODULES = {
     10041: "tiers",
     10043: "tiers",
     10045: "tiers",
+    10047: "tiers",
 }
 """The modules of those that are not in `messages/between_nodes`."""
 

@@ -258,7 +258,7 @@ def check_that_java_waits(cluster, java, output):
 
     def has_given_up():
         logs = (server.log.read_text() for server in cluster.nodes.values())
-        return any("old records cannot be read from the store" in log for log in logs)
+        return any("cannot read old records from the store" in log for log in logs)
 
     wait_until(lambda: java.poll() is not None or has_given_up(), PATIENCE_S, cluster.log_tails)
     polls = output.read_text().count("waiting")

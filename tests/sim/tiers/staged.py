@@ -34,10 +34,14 @@ class WatchedBucket(SimulatedBucket):
         self.is_away = False
         self.delay_s = 0
         self.hanging = None
+        self.troubled = None
+        """The only nodes for which it is away or hangs, or None for all."""
 
     async def _pass(self, verb, name):
         self.requests[verb] += 1
         await asyncio.sleep(self.delay_s)
+        if self.troubled is not None and asyncio.get_running_loop().owner not in self.troubled:
+            return
         while self.hanging is not None and self.hanging in name:  # noqa: ASYNC110 (virtual time)
             await asyncio.sleep(0.5)
         if self.is_away:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
@@ -14,6 +14,8 @@ from odradek.client.tiers import PartitionTiers, UnreadableRange
 #: The age of a closed segment from which its wait for the upload is reported.
 LONG_WAIT_MS: Final = 15 * 60_000
 _RANGES_MAX: Final = 3
+_MANY_OBJECTS: Final = 10_000
+_SMALL_OBJECT_BYTES: Final = 512 * 1024
 _MANUAL: Final = "docs/operate/tiered-storage.md"
 
 
@@ -22,6 +24,7 @@ def tier_findings(facts: Facts) -> Iterator[DoctorFinding | None]:
     names = {one.producer_id: one.transactional_id for one in facts.transactions}
     waiting: dict[tuple[str, str], list[PartitionTiers]] = defaultdict(list)
     kept_whole: dict[str, None] = {}
+    small_objects: Counter[str] = Counter()
     for one in facts.tiers:
         yield None
         if one.unreadable:
@@ -30,10 +33,15 @@ def tier_findings(facts: Facts) -> Iterator[DoctorFinding | None]:
             waiting[_cause_and_advice(one, names)].append(one)
         if one.frees_no_disk:
             kept_whole[one.topic] = None
+        if one.remote_bytes < one.object_count * _SMALL_OBJECT_BYTES:
+            small_objects[one.topic] += one.object_count
     for (cause, advice), some in waiting.items():
         yield _waiting(some, cause, advice)
     if kept_whole:
         yield _frees_no_disk(list(kept_whole))
+    for topic, count in small_objects.items():
+        if count >= _MANY_OBJECTS:
+            yield _many_small_objects(topic, count)
     yield from _store_errors(facts)
 
 
@@ -111,15 +119,23 @@ def _frees_no_disk(topics: Sequence[str]) -> DoctorFinding:
     )  # fmt: skip
 
 
+def _many_small_objects(topic: str, count: int) -> DoctorFinding:
+    problem = (
+        f"Topic {topic} has {count:,} small objects in the store. Each takes memory on every node, and costs"
+        " its readers two requests."
+    )
+    advice = "Raise the topic's segment.ms or segment.bytes, since each segment becomes an object."
+    return DoctorFinding("note", "tiers", topic, problem, advice)
+
+
 def _store_errors(facts: Facts) -> Iterator[DoctorFinding]:
     for node in facts.storage:
         if node.read_error:
             yield DoctorFinding(
                 "warning", "store", f"node {node.node_id}",
-                f"Node {node.node_id} cannot read from the store, so consumers of its old records wait:"
-                f" {printable(node.read_error).rstrip('.')}.",
-                "Check the node's keys, and its network to the store. If only this node is affected, stop it, so that"
-                " other nodes lead its partitions.",
+                f"Node {node.node_id} cannot read from the store: {printable(node.read_error).rstrip('.')}.",
+                "Check the node's keys, and its network to the store. Meanwhile it reads through other nodes. If they"
+                " cannot reach the store either, consumers of old records wait.",
             )  # fmt: skip
         if node.deletion_error:
             yield DoctorFinding(

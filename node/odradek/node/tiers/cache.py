@@ -15,7 +15,6 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from odradek.common import slices
-from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Wait
 from odradek.node.metadata.remote_objects import RemoteObject
 from odradek.node.metadata.tiers import TierKey
@@ -29,6 +28,7 @@ from odradek.node.tiers.object_format import (
     read_trailer,
 )
 from odradek.node.tiers.ports import TierPorts
+from odradek.node.tiers.store_reader import StoreReader
 from odradek.proto.kafka.errors import ErrorCode
 
 log = logging.getLogger(__name__)
@@ -42,10 +42,7 @@ _PINNED_MS: Final = 10_000
 _UNUSED_MS: Final = 30_000
 _FAILED_MS: Final = 1_000
 """For so long readers get the error of a failed load, before the next attempt."""
-_PROBLEM_MS: Final = 300_000
-"""For so long a failed load is reported, unless another succeeds."""
 _SWEEP_MS: Final = 500
-_READ_TIMEOUT_S: Final = 120.0
 
 
 class ObjectPart(NamedTuple):
@@ -72,8 +69,8 @@ class _CachedPart:
 class PartCache:
     """The cache of one broker."""
 
-    def __init__(self, ports: TierPorts) -> None:
-        self._store = ports.store
+    def __init__(self, ports: TierPorts, reader: StoreReader) -> None:
+        self._reader = reader
         self.on_lost: Callable[[ObjectPart, FileNotFoundError | CorruptObjectError], None] = lambda *_: None
         self.bytes_max = min(_BYTES_MAX, ports.memory.limit_bytes // _MEMORY_SHARE)
         self._claim = MemoryClaim(ports.memory)
@@ -83,17 +80,6 @@ class PartCache:
         self._has_room: Wait | None = None
         self._loads: dict[asyncio.Task[None], None] = {}
         self._timer = ports.new_timer(self._sweep)
-        self._warnings = RateLimitedLog(log)
-        self._last_failure: tuple[int, str] | None = None
-        """When and why the latest load has failed, if it has."""
-
-    @property
-    def problem(self) -> str:
-        """Why readers have lately got no answer from the store, or empty."""
-        if self._last_failure is None:
-            return ""
-        failed_ms, reason = self._last_failure
-        return reason if self._timer.monotonic_ms() - failed_ms < _PROBLEM_MS else ""
 
     def stop(self) -> None:
         self._timer.cancel()
@@ -179,17 +165,12 @@ class PartCache:
 
     async def _load(self, part: ObjectPart, entry: _CachedPart) -> None:
         try:
-            async with asyncio.timeout(_READ_TIMEOUT_S):
-                entry.result = await self.read_uncached(part)
-            self._last_failure = None
+            entry.result = await self.read_uncached(part)
         except (FileNotFoundError, CorruptObjectError) as error:
             entry.result = ErrorCode.CORRUPT_MESSAGE
             self.on_lost(part, error)
-        except OSError as error:
+        except OSError:
             entry.result = ErrorCode.KAFKA_STORAGE_ERROR
-            reason = str(error) or "it has not answered"
-            self._last_failure = self._timer.monotonic_ms(), reason
-            self._warnings.warn("read", "old records cannot be read from the store: %s", reason)
         except Exception:
             entry.result = ErrorCode.KAFKA_STORAGE_ERROR
             log.exception("bug: a read of %s failed", part.remote.name(*part.key))
@@ -201,11 +182,11 @@ class PartCache:
     async def read_uncached(self, part: ObjectPart) -> Trailer | Block:
         """Read and verify a part. Raises OSError or CorruptObjectError."""
         remote = part.remote
-        name = remote.name(*part.key)
         if part.place is None:
-            data = await self._store.read_part(name, remote.size - remote.trailer_size, remote.trailer_size)
+            position = remote.size - remote.trailer_size
+            data = await self._reader.read(part.key, remote, position, remote.trailer_size)
             return read_trailer(data, remote.trailer_crc)
-        data = await self._store.read_part(name, part.place.position, part.place.size)
+        data = await self._reader.read(part.key, remote, part.place.position, part.place.size)
         return await slices.run(read_block(data, part.place))
 
     def _sweep(self, now_ms: int) -> int | None:

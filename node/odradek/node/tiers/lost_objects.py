@@ -139,8 +139,7 @@ class LostObjects:
     async def _is_readable(self, part: ObjectPart) -> bool:
         """Read a part, and note it if it is lost. Raises OSError if the store does not tell."""
         try:
-            async with asyncio.timeout(_TIMEOUT_S):
-                await self._cache.read_uncached(part)
+            await self._cache.read_uncached(part)
         except (FileNotFoundError, CorruptObjectError) as error:
             self._add(part, error)
             return False

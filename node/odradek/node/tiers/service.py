@@ -31,6 +31,7 @@ from odradek.node.tiers.row_changes import RowChangeError, RowChanges
 from odradek.node.tiers.search import TierSearch
 from odradek.node.tiers.stale_leaders import StaleLeaders
 from odradek.node.tiers.status import leader_status
+from odradek.node.tiers.store_reader import StoreReader
 from odradek.node.tiers.uploads import Uploads
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.tiers import ReportTiersResponse
@@ -49,7 +50,8 @@ class TierService:
         self._replicas = ports.replicas
         self.store = ports.store
         self._rows = RowChanges(ports)
-        self.cache = PartCache(ports)
+        self.reader = StoreReader(ports)
+        self.cache = PartCache(ports, self.reader)
         self.reads = RemoteReads(ports.replicas, self.cache)
         self.uploads = Uploads(ports, self._rows)
         self.stale_leaders = StaleLeaders(ports)

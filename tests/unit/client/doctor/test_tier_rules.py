@@ -48,3 +48,12 @@ def test_a_filling_disk_is_freed_by_the_local_retention():
     log_dirs = ((1, LogDir("/d", 100, 5)),)
     assert "local.retention.ms" in only_finding(PartitionTiers("t", 0), log_dirs=log_dirs).advice
     assert "local.retention.ms" not in only_finding(log_dirs=log_dirs).advice
+
+
+def test_many_small_objects_get_a_note():
+    def of_two_partitions(count, size):
+        return [PartitionTiers("t", index, remote_bytes=count * size, object_count=count) for index in (0, 1)]
+
+    assert "10,000 small objects" in only_finding(*of_two_partitions(5000, 1000)).problem
+    assert not diagnose(Facts(tiers=of_two_partitions(4999, 1000)))
+    assert not diagnose(Facts(tiers=of_two_partitions(5000, 1 << 20)))

@@ -206,6 +206,7 @@ TABLE: Final = (
     Api(Key.CHANGE_TIER, 0, 0, tiers.change, CONTROLLER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.PROBE_STORE, 0, 0, tiers.probe, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.REPORT_TIERS, 0, 0, tiers.report, BROKER, CLUSTER, Op.CLUSTER_ACTION),
+    Api(Key.READ_OBJECT, 0, 0, tiers.read_object, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.FORWARD_REPLIES, 0, 0, amqp.forward_replies, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.REVOKE_TASKS, 0, 0, amqp.revoke_tasks, BROKER, CLUSTER, Op.CLUSTER_ACTION),
     Api(Key.CLOSE_CONNECTIONS, 0, 0, users.close_connections, BROKER, CLUSTER, Op.CLUSTER_ACTION),

@@ -144,6 +144,7 @@ class ApiKey(IntEnum):
     CHANGE_TIER = 10041
     PROBE_STORE = 10043
     REPORT_TIERS = 10045
+    READ_OBJECT = 10047
 
 
 # key: name, family module, first version, last version, first flexible version, last one unstable
@@ -277,4 +278,5 @@ INDEX: dict[int, tuple[str, str, int, int, int, bool]] = {
     10041: ("ChangeTier", "tiers", 0, 0, 0, False),
     10043: ("ProbeStore", "tiers", 0, 0, 0, False),
     10045: ("ReportTiers", "tiers", 0, 0, 0, False),
+    10047: ("ReadObject", "tiers", 0, 0, 0, False),
 }

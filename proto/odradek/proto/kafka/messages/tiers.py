@@ -104,5 +104,20 @@ class ReportTiersRequest(Request[ReportTiersResponse], key=10045, versions="0", 
     topic_ids: list[bytes] = array(uuid, "0+")
 
 
+class ReadObjectResponse(Message, key=10047, versions="0", flexible="0+"):
+    error_code: int = int16("0+")
+    data: bytes = octets("0+")
+
+
+class ReadObjectRequest(Request[ReadObjectResponse], key=10047, versions="0", flexible="0+"):
+    """Asks a broker to read a range of a stored object, for a leader that gets no answer from the store."""
+
+    topic_id: bytes = uuid("0+")
+    partition: int = int32("0+")
+    packed_object: bytes = octets("0+")
+    position: int = int64("0+")
+    size: int = int32("0+")
+
+
 LeaderTiers: TypeAlias = ReportTiersResponse.LeaderTiers
 UnreadableOffsets: TypeAlias = ReportTiersResponse.UnreadableOffsets

@@ -15,6 +15,8 @@ from odradek.proto.kafka.messages.tiers import (
     ChangeTierResponse,
     ProbeStoreRequest,
     ProbeStoreResponse,
+    ReadObjectRequest,
+    ReadObjectResponse,
     ReportTiersRequest,
     ReportTiersResponse,
 )
@@ -56,6 +58,14 @@ async def probe(
     from odradek.node.tiers.probe import take_step
 
     return await take_step(node.tiers.store, node.config.remote_storage_url, request)
+
+
+async def read_object(
+    node: Node, context: RequestContext, request: ReadObjectRequest, version: int
+) -> ReadObjectResponse:
+    if node.tiers is None:
+        return ReadObjectResponse(error_code=ErrorCode.INVALID_CONFIG)
+    return await node.tiers.reader.read_for_other(request)
 
 
 def report(

@@ -1,0 +1,133 @@
+"""Reads bytes of stored objects, through another broker if this one gets no answer from the store.
+
+Only a partition's leader serves its old records. Without this, one node with outdated keys or a broken route to the
+store would stop their consumers. The broker's own request goes on meanwhile, so a slow store is never given up on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from itertools import count
+from typing import Final
+
+from odradek.common.rate_limited_log import RateLimitedLog
+from odradek.node.metadata.remote_objects import RemoteObject
+from odradek.node.metadata.tiers import NO_TIER, TierKey
+from odradek.node.requests.router import after
+from odradek.node.runtime.memory_limit import MemoryClaim
+from odradek.node.tiers.ports import TierPorts
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.tiers import ReadObjectRequest, ReadObjectResponse
+
+log = logging.getLogger(__name__)
+
+_PATIENCE_S: Final = 5.0
+"""For so long the store may be silent before another broker is asked too, unless it has failed lately."""
+_OTHER_TIMEOUT_S: Final = 15.0
+_OWN_TIMEOUT_S: Final = 120.0
+_PROBLEM_MS: Final = 300_000
+"""For so long a failed read is remembered, unless another succeeds."""
+
+
+class StoreReader:
+    """The reads of one broker."""
+
+    def __init__(self, ports: TierPorts) -> None:
+        self._ports = ports
+        self._turns = count()
+        self._warnings = RateLimitedLog(log)
+        self._last_failure: tuple[int, str] | None = None
+        """When and why this broker's latest read has failed, if it has."""
+
+    @property
+    def problem(self) -> str:
+        """Why this broker has lately got no answer from the store, or empty."""
+        if self._last_failure is None:
+            return ""
+        failed_ms, reason = self._last_failure
+        return reason if self._ports.wall_ms() - failed_ms < _PROBLEM_MS else ""
+
+    async def read(self, key: TierKey, remote: RemoteObject, position: int, size: int) -> bytes:
+        """Return a range of an object. Raises the OSError of this broker's own request if no other has the bytes."""
+        request = ReadObjectRequest(
+            topic_id=key[0], partition=key[1], packed_object=remote.pack(), position=position, size=size
+        )
+        patience_s = 0 if self.problem else _PATIENCE_S
+        own = asyncio.create_task(self._read_own(remote.name(*key), position, size))
+        try:
+            while not own.done():
+                await asyncio.wait([own], timeout=patience_s)
+                if _has_answer(own):
+                    break
+                if (data := await self._race(own, request)) is not None:
+                    if patience_s and not own.done():
+                        self._on_failure(f"it has not answered within {patience_s:g} s")
+                    return data
+                patience_s = _PATIENCE_S
+            return own.result()
+        finally:
+            own.cancel()
+
+    async def read_for_other(self, request: ReadObjectRequest) -> ReadObjectResponse:
+        """Serve another broker. Only stored objects are read, since other clusters may share the bucket."""
+        key = request.topic_id, request.partition
+        stored = self._ports.image().tiers.get(key, NO_TIER).stored
+        remote = next(stored.following(RemoteObject.unpack(request.packed_object).base_offset), None)
+        if remote is None or remote.pack() != request.packed_object:
+            return ReadObjectResponse(error_code=ErrorCode.OFFSET_OUT_OF_RANGE)
+        if not 0 <= request.position < request.position + request.size <= remote.size:
+            return ReadObjectResponse(error_code=ErrorCode.INVALID_REQUEST)
+
+        claim = MemoryClaim(self._ports.memory)
+        claim.hold(request.size)
+        try:
+            async with asyncio.timeout(_OTHER_TIMEOUT_S):
+                data = await self._read_own(remote.name(*key), request.position, request.size)
+        except OSError:
+            return ReadObjectResponse(error_code=ErrorCode.KAFKA_STORAGE_ERROR)
+        finally:
+            claim.release()
+        return ReadObjectResponse(data=data)
+
+    async def _race(self, own: asyncio.Task[bytes], request: ReadObjectRequest) -> bytes | None:
+        """Return the bytes from another broker. None if it has none, or if the store answers `own` first."""
+        other = asyncio.create_task(self._ask_other(request))
+        try:
+            await asyncio.wait([own, other], return_when=asyncio.FIRST_COMPLETED)
+            return None if _has_answer(own) else await other
+        finally:
+            other.cancel()
+
+    async def _ask_other(self, request: ReadObjectRequest) -> bytes | None:
+        """Ask the brokers of the other hosts in turn, one for each read."""
+        image = self._ports.image()
+        host_id = image.host_of(self._ports.config.node_id)
+        others = [one.broker_id for one in image.live_brokers if one.host_id != host_id]
+        if not others:
+            return None
+        to = others[next(self._turns) % len(others)]
+        router = self._ports.router
+        response = await router.send(router.own, request, after(_OTHER_TIMEOUT_S), to=to)
+        return None if response.error_code else bytes(response.data)
+
+    async def _read_own(self, name: str, position: int, size: int) -> bytes:
+        try:
+            async with asyncio.timeout(_OWN_TIMEOUT_S):
+                data = await self._ports.store.read_part(name, position, size)
+        except FileNotFoundError:
+            raise
+        except OSError as error:
+            self._on_failure(str(error) or "it has not answered")
+            raise
+        self._last_failure = None
+        return data
+
+    def _on_failure(self, reason: str) -> None:
+        self._last_failure = self._ports.wall_ms(), reason
+        self._warnings.warn("read", "this node cannot read old records from the store: %s", reason)
+
+
+def _has_answer(own: asyncio.Task[bytes]) -> bool:
+    """Whether the store has sent the bytes, or has said that the object is missing."""
+    return own.done() and isinstance(own.exception(), FileNotFoundError | None)
