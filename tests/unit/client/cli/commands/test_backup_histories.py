@@ -315,6 +315,7 @@ def test_each_backup_restores_what_the_cluster_had(site, monkeypatch, seed):
         monkeypatch.setattr(create, "_COMPARED_BYTES", 1)
         site.times_ms = count(1000)
     site.node.create_topic("u", 2, TOPIC)
+    site.node.create_topic("never-made-again")  # without a topic in common, a cold copy is another cluster
     site.copy()
     for _ in range(10):
         for _ in range(rng.randint(1, 3)):
