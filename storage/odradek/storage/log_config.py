@@ -133,9 +133,9 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
     ("preallocate", "BOOLEAN", "false", "", "log.preallocate",
      "Has no effect: a segment's file grows with its records."),
     ("remote.copy.lag.bytes", "LONG", "-1", ">=-1", "log.remote.copy.lag.bytes",
-     "Has no effect: a segment is uploaded as soon as it is closed."),
+     "Has no effect: the upload of a segment begins when it is closed."),
     ("remote.copy.lag.ms", "LONG", "0", ">=-1", "log.remote.copy.lag.ms",
-     "Has no effect: a segment is uploaded as soon as it is closed."),
+     "Has no effect: the upload of a segment begins when it is closed."),
     ("remote.log.copy.disable", "BOOLEAN", "false", "", "",
      "With tiered storage, whether uploads stop. Consumers can still read the uploaded records, and new records stay"
      " on the local disks."),
