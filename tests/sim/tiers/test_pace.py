@@ -45,3 +45,14 @@ def test_segments_beyond_the_local_retention_wait_for_no_other_upload(stage):
     stage.wait(1)
     assert not stage.objects("slow")
     assert len(stage.objects("t")) == 8, "the last two segments fit into the local retention"
+
+
+def test_an_urgent_partition_waits_behind_no_queue_of_paced_ones(stage):
+    """A steady load keeps that queue full, so the partition would fill its disk."""
+    stage.create_tiered("t", {"local.retention.bytes": 0})
+    for name in "abcdef":
+        stage.create_tiered(name, KEEPS_ALL)
+        stage.write(name, times=6)
+    stage.write("t", times=16)
+    stage.wait(1)
+    assert len(stage.objects("t")) == 3

@@ -64,6 +64,8 @@ class Uploads:
         self.store_problem = ""
         """Why the latest write has failed, if it has. Partitions in the queue may have yet to find that out."""
         self._queue: asyncio.Queue[LocalPartition] = asyncio.Queue()
+        self._urgent_in_queue: set[LocalPartition] = set()
+        """While there are any, no upload is paced. They would otherwise get one object in each slow round."""
         self._buffers = SpareBuffers(ports.memory, ports.new_timer)
         self._pace = UploadPace()
         self._warnings = RateLimitedLog(log)
@@ -79,7 +81,17 @@ class Uploads:
         if partition not in self.waiting and self._next_segment(partition) is not None:
             now_ms = self._ports.wall_ms()
             self.waiting[partition] = WaitingUpload(began_ms=now_ms, since_ms=now_ms)
-            self._queue.put_nowait(partition)
+            self._enqueue(partition)
+
+    def _enqueue(self, partition: LocalPartition) -> None:
+        if self._next_segment(partition) is not None and self._needs_full_speed(partition):
+            self._urgent_in_queue.add(partition)
+        self._queue.put_nowait(partition)
+
+    def _needs_full_speed(self, partition: LocalPartition) -> bool:
+        start = upload_start(partition, self._replicas.tier_of(partition))
+        behind_ms = self._ports.wall_ms() - self.waiting[partition].began_ms
+        return needs_full_speed(partition, start, behind_ms)
 
     def _next_segment(self, partition: LocalPartition) -> Segment | None:
         if not self._replicas.leads_tiered(partition):
@@ -90,6 +102,7 @@ class Uploads:
         pause_s = _FIRST_PAUSE_S
         while True:
             partition = await self._queue.get()
+            self._urgent_in_queue.discard(partition)
             try:
                 await self._take_turn(partition)
                 pause_s = _FIRST_PAUSE_S
@@ -115,7 +128,7 @@ class Uploads:
             if await self._upload(partition, segment):
                 began_ms = self.waiting[partition].began_ms
                 self.waiting[partition] = WaitingUpload(began_ms=began_ms, since_ms=self._ports.wall_ms())
-            self._queue.put_nowait(partition)
+            self._enqueue(partition)
 
     def _on_failure(self, partition: LocalPartition, problem: str) -> None:
         self.waiting[partition].problem = problem
@@ -143,8 +156,7 @@ class Uploads:
             )
 
         def is_urgent() -> bool:
-            behind_ms = self._ports.wall_ms() - self.waiting[partition].began_ms
-            return not is_current() or needs_full_speed(partition, start, behind_ms)
+            return not is_current() or bool(self._urgent_in_queue) or self._needs_full_speed(partition)
 
         def pause_after(size: int) -> Wait | None:
             return None if is_urgent() else pause_for(size)
