@@ -332,6 +332,22 @@ def test_a_batch_above_the_limit_of_its_partition_keeps_no_later_partition_waiti
     assert [one.offsets for one in fetched.values()] == [[0], [], [0, 1]]
 
 
+def test_a_block_that_is_one_batch_above_the_limit_is_not_loaded(stage, monkeypatch):
+    """Such blocks of many partitions would evict each other, since a response takes only one."""
+    monkeypatch.setattr(object_format, "BLOCK_BYTES", 1000)
+    stage.create("local")
+    stage.write("local")
+    stage.create_tiered("large", {"internal.segment.bytes": 2100})
+    stage.write("large", bytes(2000), times=3)
+    stage.wait(2)
+    stage.bucket.bytes_read = 0
+    for _ in range(3):
+        assert not stage.fetch_all({"local": 0, "large": 0}, bytes_max=1000)["large"].offsets
+        stage.wait(0.1)
+    assert stage.bucket.bytes_read < 1000
+    assert stage.fetch("large", 0, bytes_max=1000).offsets == [0]
+
+
 def test_a_session_serves_in_turn_more_partitions_than_it_loads_or_returns(stage, monkeypatch):
     monkeypatch.setattr(fetch, "REMOTE_LOADS_MAX", 2)
     monkeypatch.setattr(fetch, "REMOTE_BYTES_MAX", 100)

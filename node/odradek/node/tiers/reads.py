@@ -20,6 +20,7 @@ from odradek.node.metadata.tiers import TierKey
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replicas import Replicas
 from odradek.node.partition.waiters import INVALIDATED
+from odradek.node.tiers import object_format
 from odradek.node.tiers.cache import ObjectPart, PartCache
 from odradek.node.tiers.object_format import AbortedTransaction, Block, Trailer
 from odradek.proto.kafka.errors import ErrorCode
@@ -71,6 +72,9 @@ class RemoteReads:
         if isinstance(trailer, Wait | ErrorCode):
             return self._without_records(partition, trailer)
         number = bisect_right(trailer, offset, key=attrgetter("end_offset"))
+        if not min_one_batch and trailer[number].batches_size > max(bytes_max, object_format.BLOCK_BYTES):
+            # So large a block is a single batch. Loading it now would only evict those that are read sooner.
+            return RemoteRead(b"", offset, [])
         block = self._cache.block(key, remote, trailer[number])
         streak = self._streaks.get((key, offset), 0)
         self._read_ahead(partition, trailer[number].end_offset, streak)
