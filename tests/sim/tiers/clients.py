@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Any, Final
 
-from tests.sim.client import Client, Unanswered
+from tests.sim.client import Address, Client, Unanswered
 from tests.sim.clocks import EPOCH_MS
 from tests.sim.history import TopicPartition
 from tests.sim.tiers.twin import WholeBatch, batches_in
@@ -45,10 +45,13 @@ class TierClient:
         self._random = client.random
         self._watch = watch
         self._verdict = verdict
+        self._asked: Address | None = None
+        """The node that has got the latest request."""
 
     async def _ask(self, api: str, version: int, **fields: Any) -> Any:
         try:
             address = await self.client.leader(*self.tp)
+            self._asked = address
             request = build(request_class(ApiKey[api]), fields)
             return await self.client.ask(address, request, version, response_class(ApiKey[api]))
         except Unanswered:
@@ -265,8 +268,10 @@ class Consumer(TierClient):
         """Go to the first record at or after a time, or to the newest one."""
         key = self._watch.key_of(self.tp)
         twin = self._watch.twins[key]
-        known_end = self._watch.end_known_to_leaders(self.tp)
+        committed_end = twin.end_offset
+        known_ends = self._watch.ends_known_to_nodes(self.tp)
         found = await self._list(timestamp)
+        known_end = known_ends.get(self._asked, committed_end)
         first = self._watch.row(key).first_offset
         name = "T7 a seek by time finds what it would without tiers"
         facts = self.tp, timestamp, found

@@ -10,6 +10,7 @@ from collections import defaultdict
 from collections.abc import Collection
 from typing import TYPE_CHECKING, Final
 
+from tests.sim.client import Address
 from tests.sim.clocks import EPOCH_MS
 from tests.sim.cluster import Node
 from tests.sim.history import TopicPartition
@@ -72,15 +73,20 @@ class TierWatch:
     def exists(self, key: TierKey) -> bool:
         return key[0] in self.image.topics_by_id
 
-    def end_known_to_leaders(self, tp: TopicPartition) -> int:
-        """Return the committed end, or that of a deposed leader, which answers until it learns of its successor."""
+    def ends_known_to_nodes(self, tp: TopicPartition) -> dict[Address, int]:
+        """Return the committed end by node. A deposed leader answers by its own until it learns of its successor."""
         leader_epoch = self.image.partition(*tp).leader_epoch
-        ends = [self.twins[self.key_of(tp)].end_offset]
+        committed_end = self.twins[self.key_of(tp)].end_offset
+        ends = {}
         for node in self._world.cluster.brokers:
             partition = None if node.broker is None else node.broker._node.replicas.get(*tp)
-            if partition and partition.replica.is_leader and partition.replica.leader_epoch < leader_epoch:
-                ends.append(partition.replica.high_watermark)
-        return min(ends)
+            is_deposed = (
+                partition and partition.replica.is_leader and partition.replica.leader_epoch < leader_epoch
+            )
+            ends[node.address] = (
+                min(committed_end, partition.replica.high_watermark) if is_deposed else committed_end
+            )
+        return ends
 
     def latest_ms(self) -> int:
         """Return a time that no node's clock has passed."""
