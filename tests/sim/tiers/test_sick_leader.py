@@ -54,9 +54,9 @@ def test_the_next_broker_is_asked_if_one_hangs_too(stage):
     stage.bucket.troubled = stage.cluster.brokers[:2]
     assert not stage.fetch("t", 0).offsets
     stage.wait(26)
-    assert not stage.fetch("t", 0).offsets, "the trailer has come, and the block is next"
-    stage.wait(21)
-    assert stage.fetch("t", 0).offsets
+    offsets, seconds = stage.seconds_of(lambda: stage.read_from("t", 0))
+    assert offsets == list(range(52))
+    assert seconds < 1, "the broker that has answered is asked from then on"
 
 
 def test_a_broker_reads_only_within_the_objects_of_its_metadata(stage):
@@ -65,7 +65,12 @@ def test_a_broker_reads_only_within_the_objects_of_its_metadata(stage):
     stage.bucket.objects[foreign.name(stage.topic_ids["t"], 0)] = b"of another cluster"
 
     def read(remote, position, size):
-        fields = {"packed_object": remote.pack(), "position": position, "size": size}
+        fields = {
+            "base_offset": remote.base_offset,
+            "token": remote.token,
+            "position": position,
+            "size": size,
+        }
         answer = stage.ask("READ_OBJECT", topic_id=stage.topic_ids["t"], **fields)
         return ErrorCode(answer.error_code).name, len(answer.data)
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from itertools import count
 from typing import Final
 
 from odradek.common.rate_limited_log import RateLimitedLog
@@ -35,7 +34,8 @@ class StoreReader:
 
     def __init__(self, ports: TierPorts) -> None:
         self._ports = ports
-        self._turns = count()
+        self._turn = 0
+        """Chooses the other broker. It stays while that one answers."""
         self._warnings = RateLimitedLog(log)
         self._last_failure: tuple[int, str] | None = None
         """When and why this broker's latest read has failed, if it has."""
@@ -51,7 +51,12 @@ class StoreReader:
     async def read(self, key: TierKey, remote: RemoteObject, position: int, size: int) -> bytes:
         """Return a range of an object. Raises the OSError of this broker's own request if no other has the bytes."""
         request = ReadObjectRequest(
-            topic_id=key[0], partition=key[1], packed_object=remote.pack(), position=position, size=size
+            topic_id=key[0],
+            partition=key[1],
+            base_offset=remote.base_offset,
+            token=remote.token,
+            position=position,
+            size=size,
         )
         patience_s = 0 if self.problem else _PATIENCE_S
         own = asyncio.create_task(self._read_own(remote.name(*key), position, size))
@@ -73,8 +78,8 @@ class StoreReader:
         """Serve another broker. Only stored objects are read, since other clusters may share the bucket."""
         key = request.topic_id, request.partition
         stored = self._ports.image().tiers.get(key, NO_TIER).stored
-        remote = next(stored.following(RemoteObject.unpack(request.packed_object).base_offset), None)
-        if remote is None or remote.pack() != request.packed_object:
+        remote = next(stored.following(request.base_offset), None)
+        if remote is None or remote.token != request.token:
             return ReadObjectResponse(error_code=ErrorCode.OFFSET_OUT_OF_RANGE)
         if not 0 <= request.position < request.position + request.size <= remote.size:
             return ReadObjectResponse(error_code=ErrorCode.INVALID_REQUEST)
@@ -100,16 +105,20 @@ class StoreReader:
             other.cancel()
 
     async def _ask_other(self, request: ReadObjectRequest) -> bytes | None:
-        """Ask the brokers of the other hosts in turn, one for each read."""
+        """Ask one broker of another host. If that fails, the next attempt asks the next one."""
         image = self._ports.image()
         host_id = image.host_of(self._ports.config.node_id)
         others = [one.broker_id for one in image.live_brokers if one.host_id != host_id]
         if not others:
             return None
-        to = others[next(self._turns) % len(others)]
+        turn = self._turn
+        to = others[turn % len(others)]
         router = self._ports.router
         response = await router.send(router.own, request, after(_OTHER_TIMEOUT_S), to=to)
-        return None if response.error_code else bytes(response.data)
+        if response.error_code:
+            self._turn = max(self._turn, turn + 1)  # the reads that fail together count once
+            return None
+        return bytes(response.data)
 
     async def _read_own(self, name: str, position: int, size: int) -> bytes:
         try:

@@ -114,7 +114,8 @@ class ReadObjectRequest(Request[ReadObjectResponse], key=10047, versions="0", fl
 
     topic_id: bytes = uuid("0+")
     partition: int = int32("0+")
-    packed_object: bytes = octets("0+")
+    base_offset: int = int64("0+")
+    token: bytes = octets("0+")
     position: int = int64("0+")
     size: int = int32("0+")
 
