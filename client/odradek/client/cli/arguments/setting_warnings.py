@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from typing import Final
 
 from odradek.client.admin import Admin
 from odradek.client.cli.main import complain
@@ -12,6 +13,9 @@ from odradek.client.errors import OdradekError
 from odradek.client.text.quantities import format_duration_ms
 from odradek.common.setting_rules import may_delete, warning_of_no_effect
 from odradek.common.windows import is_terminal
+
+_LOCAL_RETENTION: Final = ("local.retention.bytes", "local.retention.ms")
+_TIERS_ENABLE: Final = "remote.storage.enable"
 
 
 async def warn_of_ignored(admin: Admin, resource: ConfigResource, settings: Mapping[str, str]) -> None:
@@ -25,6 +29,22 @@ async def warn_of_ignored(admin: Admin, resource: ConfigResource, settings: Mapp
                 config.name, settings.get(config.name, ""), config.documentation
             ):
                 complain(f"warning: {warning}")
+        if resource.type == "topic":
+            await _warn_of_local_retention(admin, resource, settings)
+
+
+async def _warn_of_local_retention(admin: Admin, topic: ConfigResource, settings: Mapping[str, str]) -> None:
+    limits = [name for name in _LOCAL_RETENTION if name in settings and not settings[name].startswith("-")]
+    if not limits:
+        return
+    switches = {one.name: one.value async for one in admin.list_configs(topic, [_TIERS_ENABLE])}
+    # After a dry run, the topic still has its old value.
+    is_tiered = (settings.get(_TIERS_ENABLE) or switches.get(_TIERS_ENABLE) or "").lower() == "true"
+    if not is_tiered:
+        for name in limits:
+            complain(
+                f"warning: {name} has no effect without {_TIERS_ENABLE}=true: all records stay on the disks"
+            )
 
 
 async def update_and_warn(

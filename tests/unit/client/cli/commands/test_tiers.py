@@ -70,3 +70,18 @@ def test_the_advice_on_a_lost_object_lets_consumers_go_on(node, alone, tmp_path)
     assert code == exits.OK and re.search(r"events/0 +0 +1 +2\b", printed), printed
     assert lost() is None
     assert alone("consume", "events", "-e", "-f", "%o ", "-s", grpc).out.split() == list("234567")
+
+
+def test_a_local_retention_gets_a_warning_only_without_tiered_storage(node, alone):
+    _, grpc = node
+    for command, is_warned in [
+        ("topic create plain -c local.retention.ms=1h", True),
+        ("config set topic:plain local.retention.bytes=0", True),
+        ("topic alter-config plain --set local.retention.ms=1d", True),
+        ("config set topic:plain local.retention.ms=-2 local.retention.bytes=-1", False),
+        ("config set topic:plain local.retention.ms=1h remote.storage.enable=true --dry-run", False),
+        ("config set topic:events local.retention.ms=1h", False),
+    ]:
+        done = alone(*command.split(), "-s", grpc)
+        assert done.code == exits.OK, done
+        assert ("has no effect without remote.storage.enable=true" in done.err) == is_warned, command
