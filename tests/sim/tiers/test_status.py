@@ -97,8 +97,20 @@ def test_neither_a_restart_nor_a_new_leader_hides_a_long_wait():
         leader_id = stage.partition("t").leader_id
         stage.reassign("t", 3 - leader_id, leader_id)
         assert stage.partition("t").leader_id != leader_id
-        (finding,) = stage.about_tiers()
+        (finding,) = (one for one in stage.about_tiers() if one.check == "tiers")
         assert "An upload has failed: the bucket is away." in finding.problem
+
+
+def test_a_node_that_starts_without_its_store_is_reported_until_it_can_read():
+    with filled() as stage:
+        stage.bucket.is_away = True
+        stage.restart()
+        stage.wait(40)
+        (finding,) = stage.about_tiers()
+        assert "cannot read from the store: the bucket is away" in finding.problem
+        stage.bucket.is_away = False
+        stage.wait(40)
+        assert not stage.about_tiers()
 
 
 @pytest.mark.ci

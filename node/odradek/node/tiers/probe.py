@@ -24,6 +24,7 @@ PROBES: Final = "probes/"
 """How the names of the small objects begin."""
 _STEP_TIMEOUT_S: Final = 4.0
 _REQUEST_TIMEOUT_S: Final = _STEP_TIMEOUT_S + 2.0
+_RETRY_S: Final = 30.0
 
 
 async def probe_brokers(router: Router, image: MetadataImage, test_id: bytes) -> StoreProbe:
@@ -92,11 +93,28 @@ async def take_step(store: RemoteStore, url: str, request: ProbeStoreRequest) ->
     return ProbeStoreResponse(url=url)
 
 
-async def warn_if_unreadable(store: RemoteStore, url: str) -> None:
-    """Ask for an object that does not exist. That shows wrong keys, a missing bucket and an unmounted folder."""
-    try:
-        await store.read_part(f"{PROBES}absent", 0, 1)
-    except FileNotFoundError:
-        pass
-    except OSError as error:
-        log.warning("tiered storage cannot read %s: %s", url, error)
+class StartCheck:
+    """Tests at a broker's start whether it can read the store, and again until it can."""
+
+    def __init__(self, store: RemoteStore) -> None:
+        self._store = store
+        self.problem = ""
+        """Why the latest try has failed, or empty."""
+
+    async def run(self, url: str) -> None:
+        self.problem = await self._try_read()
+        if self.problem:
+            log.warning("tiered storage cannot read %s: %s", url, self.problem)
+        while self.problem:
+            await asyncio.sleep(_RETRY_S)
+            self.problem = await self._try_read()
+
+    async def _try_read(self) -> str:
+        """Ask for an object that does not exist. That shows wrong keys, a missing bucket and an unmounted folder."""
+        try:
+            await self._store.read_part(f"{PROBES}absent", 0, 1)
+        except FileNotFoundError:
+            pass
+        except OSError as error:
+            return str(error)
+        return ""

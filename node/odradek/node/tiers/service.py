@@ -24,7 +24,7 @@ from odradek.node.tiers.deletion import ObjectDeletion
 from odradek.node.tiers.filling import filling_refusal
 from odradek.node.tiers.lost_objects import LostObjects
 from odradek.node.tiers.ports import TierPorts
-from odradek.node.tiers.probe import warn_if_unreadable
+from odradek.node.tiers.probe import StartCheck
 from odradek.node.tiers.reads import RemoteReads
 from odradek.node.tiers.retention import RetentionRule, expired_end, freed_end
 from odradek.node.tiers.row_changes import RowChangeError, RowChanges
@@ -50,6 +50,7 @@ class TierService:
         self._replicas = ports.replicas
         self.store = ports.store
         self._rows = RowChanges(ports)
+        self._start_check = StartCheck(ports.store)
         self.reader = StoreReader(ports)
         self.cache = PartCache(ports, self.reader)
         self.reads = RemoteReads(ports.replicas, self.cache)
@@ -75,6 +76,11 @@ class TierService:
         self.store.close()
 
     # -- for requests
+
+    @property
+    def read_problem(self) -> str:
+        """Why this broker cannot read the store, or empty."""
+        return self.reader.problem or self._start_check.problem
 
     def search(self, partition: LocalPartition) -> TierSearch:
         return TierSearch(partition, self._replicas, self.cache)
@@ -145,7 +151,7 @@ class TierService:
         """Check the store in the background, unless it is a folder that the first tiered topic has yet to create."""
         url = self._ports.config.remote_storage_url
         if not Path(url).is_absolute() or self._ports.image().url_in_use():
-            self._begin(warn_if_unreadable(self.store, url))
+            self._begin(self._start_check.run(url))
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         # The checks begin with the first image. Until then the node's metadata may be long outdated.

@@ -211,7 +211,7 @@ def _storage_problems(node: Node) -> ConfigEntry:
         "left_isrs": [path for path, directory_id in node.directory_ids.items() if directory_id in marked],
         "uncompacted": [log.name for log, retry_ms in node.log_dirs.schedule.compacted.items() if retry_ms],
         "deletion_error": "" if node.tiers is None else node.tiers.deletion.problem,
-        "read_error": "" if node.tiers is None else node.tiers.reader.problem,
+        "read_error": "" if node.tiers is None else node.tiers.read_problem,
         "temporary": temporary_dirs(node.config),
         "crc": google_crc32c.implementation,
     }
