@@ -78,10 +78,13 @@ def test_a_refusal_of_the_bucket_is_named_and_no_key_is_shown(s3, monkeypatch, c
 
 @pytest.mark.ci
 def test_the_variables_for_the_nodes_own_sqs_do_not_hide_the_bucket(s3, monkeypatch):  # noqa: F811
-    with BrokerThread(settings={URL: "s3://b"}) as sqs:
+    with BrokerThread() as sqs:
         monkeypatch.setenv("AWS_ENDPOINT_URL", sqs.aws_endpoint_url)
-        with pytest.raises(OdradekError, match="serves SQS and SNS, and not s3"):
-            sqs.create_topic("events", configs=TIERED)
+        with (
+            BrokerThread(settings={URL: "s3://b"}) as broker,
+            pytest.raises(OdradekError, match="serves SQS and SNS, and not s3"),
+        ):
+            broker.create_topic("events", configs=TIERED)
         monkeypatch.setenv("AWS_ENDPOINT_URL_S3", s3.url)
         with BrokerThread(settings={URL: "s3://b"}) as broker:
             broker.create_topic("events", configs=TIERED)
