@@ -17,7 +17,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from contextlib import suppress
 from functools import partial
 from typing import Final, TypeVar
 
@@ -619,8 +618,11 @@ class LocalLog:
         self._remove_now(self.segments.replace_all(offset, 0))
         self.active = self.segments.active
         self._shorten(offset, has_removed=True)
-        with suppress(DiskFullError):  # the next append tries again
+        try:
             self.open_active()
+        except DiskFullError:  # the next append tries again
+            # There is no record to sync, and no file whose sync would say so.
+            self.offsets.reset_ends(offset, offset)
 
     def drop_swap_mark(self) -> Steps[None]:
         """Remove compaction's `.swap` file before segments are deleted, so that no later load completes that swap."""

@@ -2,6 +2,7 @@
 
 import logging
 from dataclasses import replace
+from unittest.mock import Mock
 
 from tests.support.in_process.data_path import NOW_MS, Place, World, batch
 from tests.support.in_process.truncating import start_over
@@ -11,6 +12,8 @@ from odradek.node.partition.partition import LocalPartition
 from odradek.node.replication.follower.catch_up import PIECE_BATCHES_MAX, ApplyResult, CatchUp
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import Record, build_batch
+from odradek.storage.disk.port import DiskFullError
+from odradek.storage.segment.segment import Segment
 from odradek.storage.validation.batch_validator import LARGE_BYTES
 
 
@@ -144,6 +147,23 @@ def test_a_full_follower_adopts_the_offsets_that_let_it_delete_records():
     world.disk.capacity = world.disk.used_bytes
     finish(catch_up.apply(partition, records(1, at=5), 6, 3))
     assert (partition.log.log_start_offset, partition.log.high_watermark) == (3, 5)
+
+
+def test_a_log_that_starts_over_on_a_full_disk_waits_for_no_sync(monkeypatch):
+    """It has no file to sync, and its fetcher would hold up all partitions from that leader for good."""
+    world, partition, catch_up = follower()
+    finish(catch_up.apply(partition, records(1), 0, 0))
+    world.flush()
+    monkeypatch.setattr(Segment, "create_files", Mock(side_effect=DiskFullError("segment", "no room")))
+    assert finish(catch_up.start_at(partition, 5)) is ApplyResult.MOVED
+    world.flush()
+    assert partition.log.offsets.acknowledgeable_end == 5
+
+    monkeypatch.undo()
+    finish(catch_up.apply(partition, records(1, at=5), 0, 5))
+    assert partition.log.offsets.acknowledgeable_end == 5
+    world.flush()
+    assert partition.log.offsets.acknowledgeable_end == 6
 
 
 def test_a_log_that_starts_inside_the_leaders_first_batch_begins_with_it():
