@@ -458,7 +458,8 @@ class FetchOperation(FetchParams):
                     asked.partition.traffic.replication_bytes_out += size
             if size or read.end_offset < 0 or read.offsets != asked.sent:
                 self.reads.append(read)
-                asked.sent = None if read.error else read.offsets
+                # A client ignores the offsets that come with an error, a diverging epoch or a preferred replica.
+                asked.sent = None if read.end_offset < 0 else read.offsets
             if self._watch is not None and read.is_at_end and not asked.has_changed:
                 self._watch.session.dirty.pop(asked, None)
 

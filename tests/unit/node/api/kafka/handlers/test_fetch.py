@@ -104,6 +104,15 @@ def test_omit_records_waits_for_a_record_and_reads_none(world, monkeypatch):
     assert world.fetch(at(4), omit_records=True, **FOLLOWER).batches == {0: [4]}
 
 
+def test_a_follower_that_has_diverged_is_told_the_offsets_again(world):
+    """It has only truncated its log, and would not learn the log start until the next write."""
+    world.partition().log.advance_log_start_offset(2)
+    diverged = world.fetch(at(30, last_epoch=0), session=(0, 0), **FOLLOWER)
+    session = diverged.response.session_id, 1
+    (answer,) = world.fetch(at(6, last_epoch=0), session=session, max_wait_ms=0, **FOLLOWER).partitions
+    assert (answer.log_start_offset, answer.high_watermark) == (2, 6)
+
+
 def test_a_follower_with_another_history_is_told_where_it_diverges(world):
     (answer,) = world.fetch(at(30, last_epoch=0), **FOLLOWER).partitions
     assert (answer.error_code, answer.diverging_epoch.epoch, answer.diverging_epoch.end_offset) == (0, 0, 6)
