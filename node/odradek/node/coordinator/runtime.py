@@ -48,7 +48,7 @@ from odradek.node.runtime.running_timer import RunningTimer
 from odradek.proto.kafka.codec import EncodeError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.raft.group import RaftGroup
-from odradek.raft.ports import ProposalTooLargeError, RaftError
+from odradek.raft.ports import NotLeaderError, ProposalTooLargeError, RaftError
 
 log = logging.getLogger(__name__)
 
@@ -84,6 +84,9 @@ _LONGEST_PAUSE_MS = 600_000
 _READS_AFTER_RESIGNING_MS: Final = 1_000
 """A former leader still serves reads for this long. librdkafka does not repeat the OffsetFetch for a new assignment
 after NOT_COORDINATOR, and then never reads these partitions (confluentinc/librdkafka#5586)."""
+_HAND_OVER_PAUSE_S: Final = 0.05
+"""While its log hands the leadership over, a shard waits this long before it reloads. The log refuses all entries
+then, also those that a load writes."""
 _READ_RETRY_S: Final = 0.02
 _DELETED_TOPICS_KEPT: Final = 20_000
 """How many deleted topics are remembered, besides those of the latest deletion. They take about 4 MB."""
@@ -413,7 +416,18 @@ class Shard:
 
     def _reload_after(self, error: BaseException) -> None:
         log.warning("coordinator shard %d reloads its groups after an error: %r", self.index, error)
-        self.reload()
+        is_handing_over = isinstance(error, NotLeaderError) and self.log is not None and self.log.is_leader
+        if is_handing_over:
+            self._drop()
+            asyncio.get_running_loop().call_later(
+                _HAND_OVER_PAUSE_S, self._reload_unless_outdated, self._load_epoch
+            )
+        else:
+            self.reload()
+
+    def _reload_unless_outdated(self, epoch: int) -> None:
+        if epoch == self._load_epoch:
+            self.reload()
 
     def reload(self) -> None:
         """Build the leader state again from the committed records. Clients retry the requests that were parked."""

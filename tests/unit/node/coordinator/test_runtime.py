@@ -445,6 +445,20 @@ async def test_state_that_ran_ahead_of_a_refusing_log_is_made_anew(start):
     assert await write(runtime, GroupShard.delete_group, DeleteGroup("g")).wait() is ErrorCode.NONE
 
 
+@in_virtual_time
+async def test_state_is_made_anew_after_a_pause_while_the_leadership_is_handed_over(start):
+    """A load may write, and would be refused again at once."""
+    runtime, log = start()
+    await write(runtime, GroupShard.commit, commit()).wait()
+    log.refusal = NotLeaderError(2)
+    assert await write(runtime, GroupShard.delete_group, DeleteGroup("g")).wait() is ErrorCode.NOT_COORDINATOR
+    log.refusal = None
+    await turn()
+    assert runtime.read(GroupShard, "g") is ErrorCode.COORDINATOR_LOAD_IN_PROGRESS
+    await asyncio.sleep(1)
+    assert list(runtime.read(GroupShard, "g").groups) == ["g"]
+
+
 async def test_state_is_made_anew_only_when_the_entries_in_flight_are_applied(start):
     runtime, log = start()
     await write(runtime, GroupShard.commit, commit()).wait()
