@@ -418,7 +418,7 @@ class Shard:
         log.warning("coordinator shard %d reloads its groups after an error: %r", self.index, error)
         is_handing_over = isinstance(error, NotLeaderError) and self.log is not None and self.log.is_leader
         if is_handing_over:
-            self._drop()
+            self._resign()
             asyncio.get_running_loop().call_later(
                 _HAND_OVER_PAUSE_S, self._reload_unless_outdated, self._load_epoch
             )

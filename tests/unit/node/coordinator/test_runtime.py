@@ -596,6 +596,15 @@ async def test_a_former_leader_reads_as_a_follower_for_a_second(start):
     assert await runtime.shard("g").confirm() is ErrorCode.NOT_COORDINATOR
 
 
+async def test_a_leader_that_is_replaced_in_the_pause_before_a_reload_still_reads(start):
+    runtime, log = start()
+    await write(runtime, GroupShard.commit, commit()).wait()
+    log.refusal = NotLeaderError(2)
+    await write(runtime, GroupShard.delete_group, DeleteGroup("g")).wait()
+    log.lose_leadership()
+    assert await runtime.shard("g").confirm() is ErrorCode.NONE
+
+
 async def test_a_leader_that_is_replaced_before_its_entry_is_written_still_reads(start, caplog):
     runtime, log = start()
     answer = write(runtime, GroupShard.commit, commit())
