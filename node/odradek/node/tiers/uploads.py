@@ -138,7 +138,7 @@ class Uploads:
 
     def _try_later(self, partition: LocalPartition) -> None:
         waiting = self.waiting[partition]
-        asyncio.get_running_loop().call_later(waiting.pause_s, self._queue.put_nowait, partition)
+        asyncio.get_running_loop().call_later(waiting.pause_s, self._enqueue, partition)
         waiting.pause_s = min(2 * waiting.pause_s, _PAUSE_S_MAX)
 
     async def _upload(self, partition: LocalPartition, segment: Segment) -> bool:
