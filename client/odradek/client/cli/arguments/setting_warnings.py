@@ -43,7 +43,7 @@ async def _warn_of_local_retention(admin: Admin, topic: ConfigResource, settings
     if not is_tiered:
         for name in limits:
             complain(
-                f"warning: {name} has no effect without {_TIERS_ENABLE}=true: all records stay on the disks"
+                f"warning: {name} has no effect without {_TIERS_ENABLE}=true: no record moves off the disks"
             )
 
 

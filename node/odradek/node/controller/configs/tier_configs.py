@@ -42,7 +42,7 @@ def note_on_local_retention(configs: Mapping[str, str]) -> str | None:
         return None
     for name in "local.retention.ms", "local.retention.bytes":
         if int(configs.get(name, AS_TOTAL_RETENTION)) >= 0:
-            return f"{name} has no effect without {REMOTE_STORAGE_ENABLE}=true: all records stay on the disks"
+            return f"{name} has no effect without {REMOTE_STORAGE_ENABLE}=true: no record moves off the disks"
     return None
 
 
