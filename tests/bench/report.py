@@ -189,6 +189,8 @@ of its own tests, which copies segments to a folder. Unlike Odradek, it syncs ne
 stores are on the same disk as the logs, and are read from the page cache. Figures are medians of {rounds} alternating
 rounds, and those marked † are from one. The [method](benchmark-method.md#tiered-storage) has the loads.
 
+Odradek puts its uploads off during a burst of writes. A load that lasts gets only the rate at which they keep up.
+
 {facts}
 {tables}
 """
