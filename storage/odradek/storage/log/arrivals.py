@@ -29,7 +29,8 @@ def summary_by_arrival(local: LocalLog, segment: Segment, config: LogConfig, now
             # The last batch arrived last, but one from before the topic had a queue does not say when.
             for offset in (segment.max_timestamp_offset, segment.next_offset - 1):
                 headers += (header for _, header in islice(segment.scan(segment.locate(offset)), 1))
-    times = [header.written_ms for header in headers]
+    # A batch that compaction has emptied has lost its arrival, and keeps its producer's time, however wrong.
+    times = [header.written_ms for header in headers if header.record_count]
     if headers and not (headers[-1].arrival_ms or headers[-1].is_control):
         # The last batch may have waited in its producer for up to NEAR_MS, while others arrived. The time of the file
         # says for how long, but a copy renews that time, and a power cut may set it back.

@@ -8,11 +8,19 @@ from kafka.record import MemoryRecords
 from tests.support.in_process.storage_kit import NOW_MS, Storage, queued
 
 from odradek.common.slices import finish
-from odradek.proto.kafka.record_batch import ARRIVAL_TIME, TRANSACTIONAL, Record, build_batch, iter_records
+from odradek.proto.kafka.record_batch import (
+    ARRIVAL_TIME,
+    TRANSACTIONAL,
+    Record,
+    build_batch,
+    iter_records,
+    parse_header,
+)
 from odradek.storage.log.arrivals import summary_by_arrival
 from odradek.storage.log_config import INT64_MAX, LogConfig
 from odradek.storage.queue.lanes import QueueSelection
 from odradek.storage.queue.skipped import Skipped
+from odradek.storage.segment.gaps import emptied
 from odradek.storage.validation import arrival
 from odradek.storage.validation.arrival import NEAR_MS
 from odradek.storage.validation.batch_validator import validate
@@ -116,3 +124,16 @@ def test_a_late_batch_counts_from_the_time_of_its_file_unless_that_is_a_copy(sto
     log.append_as_leader(queued({}, timestamp=NOW_MS + 1000 - NEAR_MS), 0, NOW_MS)
     storage.flush()
     assert summary_by_arrival(log.local, log.local.active, QUEUE, NOW_MS).max_timestamp == latest_ms
+
+
+def test_an_emptied_batch_with_a_future_timestamp_keeps_no_segment(storage):
+    log = storage.open(QUEUE)
+    storage.disk.now_ms = NOW_MS
+    log.append_as_leader(queued({}, timestamp=NOW_MS), 0, NOW_MS)
+    header = parse_header(queued({}, timestamp=NOW_MS + 600_000))
+    assert not log.append_as_follower(
+        emptied(header._replace(base_offset=1, partition_leader_epoch=0)), NOW_MS
+    ).error
+    storage.flush()
+    much_later_ms = NOW_MS + 2 * QUEUE.retention_ms
+    assert summary_by_arrival(log.local, log.local.active, QUEUE, much_later_ms).max_timestamp == NOW_MS
