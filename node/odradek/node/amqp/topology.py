@@ -13,7 +13,15 @@ from typing import Final
 
 from odradek.common import slices
 from odradek.node.amqp import arguments
-from odradek.node.amqp.errors import AmqpError, ReplyCode, named, not_found, precondition_failed, translated
+from odradek.node.amqp.errors import (
+    AmqpError,
+    ReplyCode,
+    named,
+    not_found,
+    precondition_failed,
+    translated,
+    unavailable,
+)
 from odradek.node.amqp.host_clients import REPEATS_MAX, count_repeat
 from odradek.node.amqp.json_forms import as_from_json
 from odradek.node.amqp.permissions import checks_each_queue, declarer_of
@@ -209,6 +217,8 @@ class ClientTopology:
     ) -> tuple[DeclaredQueueRecord, bool]:
         """Return the queue, and whether it is new. It may be deleted at any moment, because it has expired."""
         key, name, what = asked.key, asked.name, named("queue", asked.name, self.vhost)
+        if has_ended_with_node(self._ports.image(), asked.owner):  # its queue would be deleted at once
+            raise unavailable("this node is fenced")
         current = self._ports.image().declared_queues.get(key)
         exists = current is not None and not has_ended_with_node(self._ports.image(), current.owner)
         self.require_declaration("queue.declare", key, exists=exists)
