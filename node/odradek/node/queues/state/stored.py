@@ -6,10 +6,12 @@ from collections.abc import Iterable
 from random import Random
 
 from odradek.common.slices import Steps
+from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.progress import CANCELLED_BASE
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.queues.state.sweeps import selection_of
 from odradek.proto.discards import DiscardReason
+from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ShareRange
 from odradek.storage.log.retention import NEVER
 from odradek.storage.queue.index import QueueIndex
@@ -39,9 +41,12 @@ def started_at(queue: ShareQueue, offset: int, random: Random) -> ShareQueue:
 
 
 def add_ranges(queue: ShareQueue, ranges: Iterable[ShareRange]) -> Steps[None]:
+    """Add the stored open and cancelled records to a queue. Raises ShareError."""
     for stored in ranges:
         if stored.first >= CANCELLED_BASE:
             queue.skipped.cancelled[stored.first - CANCELLED_BASE] = stored.due_ms
+        elif queue.open.spans and stored.first <= queue.open.spans[-1].first:
+            raise ShareError(ErrorCode.CORRUPT_MESSAGE, "the ranges of a queue's state are out of order")
         else:
             queue.open.restore(stored)
         yield
