@@ -45,7 +45,7 @@ class WaitingUpload:
     began_ms: int
     """When the partition began to wait, on the wall clock."""
     since_ms: int
-    """The same, or when it last had an object stored."""
+    """When the partition began to wait, or last had an object stored, on the wall clock."""
     problem: str = ""
     """Why the last attempt has failed."""
     pause_s: float = _FIRST_PAUSE_S
@@ -65,7 +65,7 @@ class Uploads:
         """Why the latest write has failed, if it has. Partitions in the queue may have yet to find that out."""
         self._queue: asyncio.Queue[LocalPartition] = asyncio.Queue()
         self._urgent_in_queue: set[LocalPartition] = set()
-        """While there are any, no upload is paced. They would otherwise get one object in each slow round."""
+        """The urgent partitions in the queue. They suspend pacing, or each would get one object in a slow round."""
         self._buffers = SpareBuffers(ports.memory, ports.new_timer)
         self._pace = UploadPace()
         self._warnings = RateLimitedLog(log)
