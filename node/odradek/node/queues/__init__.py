@@ -53,7 +53,7 @@ A gRPC client publishes as to any topic. Its messages are delivered by `consumin
 
 Work that may be long is a generator of `Steps` (`common/slices`). A module that says "Pure" does no I/O itself.
 
-docs/use/queues.md has the main differences from Kafka 4.4. These are the smaller ones:
+docs/reference/queues.md has the main differences from Kafka 4.4. These are the smaller ones:
 
 * `share.partition.max.record.locks` limits the number of locks, not the distance from the oldest unfinished record.
 * Acknowledging a finished record always fails in a queue topic and over gRPC.
