@@ -5,6 +5,8 @@ process of such a test. State machines take `now_ms` as an argument, and their c
 
 freezegun replaces the functions of `time` in every module that holds them, and finds them by identity. time-machine
 changes the C code behind `time.time`, and before its release 3 also that behind `time.monotonic`.
+
+Both then behave like a broker in another process. The cost is that their event loop keeps the real time too.
 """
 
 from __future__ import annotations

@@ -8,7 +8,14 @@ each broker gets the share of the partitions that is most even within the rules.
 and host, and wound around a circle once for each replica. The brokers above one point of the circle form a replica set,
 and any of them may lead. A host's share is at most one turn, so it is never twice in a set.
 
-Source: McNaughton's wrap-around rule (Scheduling with deadlines and loss functions, 1959)."""
+The ring follows from the brokers' ids, racks and hosts, so nothing is stored. Fixed groups of three would have as few
+followers, but one more broker would change most groups. The cost is that a failed broker's load goes to two others
+instead of all. Fewer pairs of failed brokers share a partition, but a pair that does shares many. Balance wins over the
+ring, because the fullest broker limits a cluster. An upgrade moves no replica, because that could copy most of the
+data.
+
+Source: McNaughton's wrap-around rule (Scheduling with deadlines and loss functions, 1959).
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,8 @@
 A gRPC channel would reconnect by itself: to whatever listens at the address by then, with the certificates that it was
 made with, and after a failed DNS lookup with a backoff of up to two minutes. So each channel serves one connection, and
 the link opens a new channel for the next.
+
+The cost is one more round trip for each connection. A node of another cluster also sees the login of that first call.
 """
 
 from __future__ import annotations

@@ -3,6 +3,8 @@
 A *staged backup* has the snapshot, the chunks that the copies lacked, and which copies must be filled again. A log
 cannot take records back, so the copies are never ahead of it: a promotion only ends what the follower has begun. Chunks
 beyond `STAGED_BYTES_MAX` go straight into the copies. Until they have, a promotion lacks them as if they were damaged.
+
+The location may be lost together with the first site. The cost of staging is that the standby writes new records twice.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 A client starts at its first use, and again in a forked process. One that is not closed is closed when it is collected,
 or when the process exits.
+
+So batching, retries and rebalancing are implemented only once. The cost is that `grpc.aio` does not survive a fork
+while it is in use (`runtime/forking`).
 """
 
 from __future__ import annotations

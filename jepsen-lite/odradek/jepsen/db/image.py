@@ -1,6 +1,7 @@
 """A node's disk: ext4 on a loop device over a sparse file, set up so that power cuts can be simulated.
 
 The file holds only what fsync or an unmount has written, because the kernel's own writeback is off during a run.
+A power cut copies this file, because many machines lack the device mapper, which could drop the writes instead.
 A mount is never detached lazily: the old file system would live on under the new one and take the node's writes.
 Limit: ext4 has one journal for all files, so a sync of any file makes all finished directory changes durable.
 Source: ioctl EXT4_IOC_SHUTDOWN (fs/ext4/ioctl.c).

@@ -10,6 +10,9 @@ A full queue takes a dead letter beyond its limit, except as `_exceeds_limit` sa
 queue that refuses it. The exception is an optional queue, whose settings and permissions may never let it in: see
 `_resolve_refusals`.
 
+A dead letter has no publisher to refuse, and needs the same disk space in either queue. Dropping it would apply one
+queue's limit to another's messages, and waiting in the queue where it died costs memory and retries.
+
 Source: RabbitMQ's "Dead Letter Exchanges", and RabbitMQ 4.2, observed.
 """
 

@@ -11,6 +11,10 @@ could otherwise get around their ACLs:
   own routing key, or if the publisher may consume the queue, and so reject it. The publisher's permission alone would
   not do, because a Kafka producer can write any name into a record.
 
+If each queue behind an exchange needed the publisher's permission, any subscriber could close the publisher's channel
+by binding a queue. The cost of checking bindings instead is that deleting an ACL does not undo the bindings that it
+allowed.
+
 If a policy has chosen the dead-letter exchange, its author takes the place of the declarer, except where the publisher
 names the queue. If it has chosen only the routing key, both count. So neither can use the permissions of the other.
 

@@ -3,6 +3,9 @@
 A named producer numbers its records. The name's hash is its producer id, from the range of sparse producers
 (`storage/producers/producer_state`). A record number has 46 bits, so it never wraps: the low 31 are the sequence, the
 others the producer epoch.
+
+So any leader recognises a duplicate from its own log. A table of names in Raft would need a write for each new
+producer. The cost is a tiny risk that two names have the same 62-bit hash.
 """
 
 from __future__ import annotations

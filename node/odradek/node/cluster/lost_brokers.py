@@ -9,6 +9,9 @@ who leads. A held response is built anew from the metadata, and at worst it come
 
 The dead broker stays in the list of brokers for a while. librdkafka loses a second if one response both moves a
 partition and drops its old leader.
+
+Limits: later requests on the client's connection wait behind a held response. The kernel closes a killed process's
+sockets one by one, so on a busy machine a client may ask before this node's own connection has broken.
 """
 
 from __future__ import annotations

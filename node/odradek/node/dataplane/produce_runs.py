@@ -7,7 +7,8 @@ appended alone, by the same rules, to find its own result.
 Invariant: a connection's batches for a partition are appended in the order of their arrival. So the Produce handler
 calls `append_all` before it appends anything.
 
-Under load, waiting for the current fsync would collect no more batches, so a run is appended at once.
+Under load, waiting for the current fsync would collect no more batches, so a run is appended at once. Neither did it
+help to begin the next round of syncs before the responses are sent, or to write the journal with `O_DIRECT`.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ A leader recognises a repeated batch by its sequence numbers alone, as Kafka doe
 which get a new producer id at each start. A gRPC program chooses its name, and may count from 0 again after a restart.
 So the node fetches the batch that the leader has matched, and compares the records. The log is the only state that this
 needs, so the check also holds after a restart or a failover.
+
+Kafka's format has no room for a checksum of the request. The cost of comparing is a Fetch for each retry, and a retry
+is refused once its records are deleted.
 """
 
 from __future__ import annotations

@@ -12,7 +12,11 @@ node's first start. A cluster id may be any text, as in Kafka; a node generates 
 of the others, because a flipped bit makes another valid id. A directory formatted by Kafka's own tool is refused,
 because Kafka's metadata log is not read here.
 
-Source: Kafka's MetaProperties and StorageTool (KIP-858)."""
+Unlike in Kafka, the operator formats nothing. The cost is that an unmounted disk looks like a new one, which
+`missing_logs` detects.
+
+Source: Kafka's MetaProperties and StorageTool (KIP-858).
+"""
 
 from __future__ import annotations
 

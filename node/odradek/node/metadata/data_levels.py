@@ -3,8 +3,9 @@
 A node stops at a level that its release does not know. So what an earlier release would misread is written only from
 the level of the release that adds it. `image.data_level` is the cluster's level, and `cluster/data_format` raises it.
 
-A release adds at most one data format (`storage/README.md`). The format is also a level if any of it must lock out
-the release before.
+A release adds at most one data format (`storage/README.md`). The format is also a level if any of it must lock out the
+release before. A level only has to tell releases apart, so the format stays open until its release ships. Builds
+between two releases thus claim the same level for different data, and must not share a cluster.
 """
 
 from __future__ import annotations

@@ -3,6 +3,11 @@
 The limits are for clients. A broker proves with its first request that it is one, by a client id that only the nodes
 know. So the listener that nodes connect to gives a new connection a moment before it applies the limits. Without that
 proof, a connection has passed the limits before any password is checked.
+
+Kafka exempts the whole inter-broker listener instead, but here nodes and clients may share a listener and an address.
+Waiting for the login would let anybody try passwords outside of the limits. The cost is that a new broker counts as a
+client until this node has seen its registration. It registers at the controller listener, to which `max.connections`
+and the limits per address do not apply.
 """
 
 from __future__ import annotations

@@ -10,7 +10,12 @@
 4. The only replica of a partition moves its log start offset past records that are missing at its beginning.
 5. The empty log of a topic that was created while the broker ran is not damaged: what it lacks was an older topic's.
 
-The controller never removes the last electable replica, because several replicas may be damaged at once."""
+The controller never removes the last electable replica, because several replicas may be damaged at once.
+
+In Kafka, a leader that has lost its oldest files makes its followers delete the same records, which rule 1 prevents.
+Rule 2 copies intact records too, because fetching only the missing ones would need code that writes into the middle of
+a log.
+"""
 
 from __future__ import annotations
 

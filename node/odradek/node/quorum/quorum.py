@@ -57,7 +57,7 @@ _ELECTIONS_PER_SILENCE: Final = 4
 """The default then gives a heartbeat every 100 ms, which voters of earlier releases need: they wait only 500 ms."""
 _SHARD_SILENCES: Final = 3
 """A coordinator moves about when its broker is fenced, as in Kafka. The active controller must be replaced sooner,
-while the brokers' leases last."""
+because the brokers' leases lapse without it."""
 _INFLIGHT_BYTES: Final = 128 * 1024
 """The most unacknowledged bytes of entries per Raft group and follower. It is small because a voter that comes back
 gets this much from every shard at once, and handles it in one turn of its event loop."""

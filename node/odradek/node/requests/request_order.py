@@ -10,6 +10,12 @@ stamps. The client's node sends a refused request again with a new stamp, if the
 
 The clocks of nodes are never compared. Each Envelope response carries the owner's time, from which the forwarding node
 derives its next stamps.
+
+Dropping all requests of a closed connection would be simpler, but clients often send a last commit and close without
+waiting. The cost of stamps is that a node must send its first request to a newly elected owner twice.
+
+Limits: a stamp cannot help while the client's close has not reached its node. Consumers that commit to a group without
+being members count as one subject, so their commits through different nodes can cause each other's refusal.
 """
 
 from __future__ import annotations

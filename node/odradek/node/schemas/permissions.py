@@ -2,6 +2,9 @@
 
 A client may read every version that a schema of its topics refers to, directly or not. A soft-deleted schema counts,
 because records still name it. The permission covers that version only, and not the others of its subject.
+
+Write on a topic does not let a producer create the subject of an import. Such names are shared, so the first team to
+register one would decide its content for all others. An ACL on the import's path names its owner instead.
 """
 
 from __future__ import annotations

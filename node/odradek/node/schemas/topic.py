@@ -4,6 +4,8 @@ To write, a node reads to the end, decides, produces and reads on. If another ch
 Only that reading tells the outcome, so a Produce may fail, be repeated or arrive late.
 
 Between requests a node follows the topic with a Fetch that waits at the leader, so its memory outlasts an outage.
+Applications can therefore start while the topic has no leader. A refusal never comes from memory, because clients do
+not retry a 404.
 """
 
 from __future__ import annotations

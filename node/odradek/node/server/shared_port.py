@@ -10,6 +10,10 @@ that port only if no other process can take it. AMQP needs the shards less often
 
 Processes that accept from one inherited socket get very unequal shares. With `SO_REUSEPORT` a frozen process would keep
 its share, and a second node could bind the port unnoticed.
+
+The cost is a hop between processes for most messages, because a connection's process seldom leads its queue. One busy
+queue can lose by that, so `odradek.processes.spread.connections=false` keeps all connections in the first process.
+Quotas and connection limits count for each process.
 """
 
 from __future__ import annotations

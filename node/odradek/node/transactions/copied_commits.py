@@ -7,6 +7,9 @@ commit of a transaction that has timed out.
 
 The commits are kept apart from the transactional ids of this cluster. So an old producer id can begin, write and fence
 nothing, and a job can start from the same savepoint again after it has used the id here.
+
+The commit of an unknown id gets PRODUCER_FENCED too. So a missing entry is always safe: a restore or a migration drops
+what it cannot prove, and replaces the whole table.
 """
 
 from __future__ import annotations

@@ -4,6 +4,9 @@ result.
 A transactional id has at most one record in flight. Requests that arrive meanwhile are parked, and then share one
 record. A request that must wait for markers is parked too, where Kafka answers CONCURRENT_TRANSACTIONS.
 
+EndTxn is answered as soon as the decision is durable, because waiting for the markers would add an fsync to every
+commit. So committed records become readable slightly after the commit returns.
+
 CompleteCommit or CompleteAbort is not written at once, because the producer's next request would wait for that record.
 A new leader that finds the transaction prepared sends its markers again, and the partitions ignore them.
 

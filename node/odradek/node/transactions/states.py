@@ -6,7 +6,8 @@ epoch identifies the transaction. Both fence a producer by an abort with a bumpe
 Each transaction of a producer id has a *number*, counting up, which its markers carry in the place of Kafka's
 coordinator epoch. A partition ignores a marker whose number it has seen, and accepts the first batch of a transaction
 only while it has not seen its marker (`transactions/verification`). So late markers and late batches are harmless in
-both protocols, whichever coordinator has sent or verified them.
+both protocols, whichever coordinator has sent or verified them. The files keep Kafka's format, at the cost that Kafka's
+tools show the number as `coordinatorEpoch`.
 
 Source: KIP-98, KIP-360, KIP-890; Kafka 4.4's TransactionCoordinator for the error codes.
 """

@@ -3,6 +3,9 @@
 The first use of a class and version compiles its function (about a millisecond). Decoded records are memoryviews of the
 input (writable if it is), so the input must outlive them; everything else is copied. Encoded records are the caller's
 own buffers. Source: Kafka protocol guide, KIP-482.
+
+Kafka's protocol has hundreds of message versions, of which a node needs few, so no codec is in the repository. The
+libraries `kio` and `kafka-python` encode more slowly, and lack some APIs of Kafka 4.4.
 """
 
 from __future__ import annotations

@@ -13,6 +13,8 @@ does not count. A disk that was replaced by an empty one shows no loss: `electio
    its logs, that takes an answer from every voter.
 5. A single voter has no leader to resend its log. It refuses to start until the operator restores the log, or chooses
    to continue with what is left (`--force-voters`).
+
+The cost is a transfer of the whole log and snapshot, which is acceptable because Raft holds no partition records.
 """
 
 from collections.abc import Callable, Sequence

@@ -10,6 +10,10 @@
   Pre-votes do not back off: a late response also counts for the next pre-vote, and without a majority waiting is
   futile.
 
+If a majority were enough among empty logs, two voters with replaced disks could elect one of them, and discard all that
+the third has. The cost of unanimity is that while a replaced disk catches up, the failure of another voter blocks
+elections.
+
 Source: Raft thesis 3.4, 3.6, 4.2.3, 9.6.
 """
 

@@ -2,6 +2,9 @@
 
 A frame is its size (int32), its kind (one byte), a number (uint32) and a payload. The caller sends its handshake, and
 after the response its batches and requests. The callee only answers. Both skip a kind that they do not know.
+
+The payloads are protobuf messages, so that nodes of different releases can work together. gRPC would carry them too,
+but its calls take much more CPU time. The cost is that a large frame delays the heartbeats behind it.
 """
 
 import asyncio

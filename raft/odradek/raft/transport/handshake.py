@@ -7,6 +7,10 @@ Of two running processes with one node id, only the one at the configured addres
 random id (its *incarnation*) at its start, and this node learns that of a peer when it connects to it. A caller with
 another incarnation is a restarted node or an impostor. It is refused once, and the address is dialled again. The
 process that answers there is the real node, and the other one is refused permanently.
+
+`--force-voters` starts a new history, because the lost nodes could return and form a second cluster with the same id.
+They cannot rejoin with their old data: both clusters can use the same leader epochs, so replication could not tell
+their records apart.
 """
 
 from collections.abc import Callable, Mapping

@@ -21,6 +21,10 @@ Invariants:
    kernel reports such a failure once, so a sync counts only when the other running syncs of its file have ended.
 6. The journal needs no free space. On a full disk it syncs all that it covers, removes its files, and stays unused
    until the next checkpoint. A clean stop removes them in the same way, so the logs are then complete without it.
+
+The write to the segment does not wait in memory until the checkpoint. That would save only a few percent of a message's
+CPU time, and a full disk would show only after the acknowledgement. Filling the segments with zeros cannot replace the
+journal: each would still need its own sync, and Kafka's `DumpLogSegments` fails at the zeros.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ generators that wait for the same file share one sync of it.
 
 Only three cases sync on the event loop: a node that is shutting down, a voter with an empty Raft log that stores its
 cluster's history, and a journal that finds no room even in the reserve.
+
+An operation such as a truncation therefore pauses for its syncs, and must leave the log consistent at every pause.
+Running it in a thread instead would make every reader of the log need a lock.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Kafka leaves holes between offsets. Here one empty batch spans each hole, so every batch still begins where the one
 before ends. Corruption checks rely on that, because the CRC does not cover a base offset. A gap never spans two leader
-epochs, so a replica that copies a compacted log learns where each epoch began.
+epochs, so a replica that copies a compacted log learns where each epoch began. Each gap costs 61 bytes.
 
 Only followers fetch all these batches. Consumers see holes as in Kafka: kafka-go panics at consecutive empty batches.
 """

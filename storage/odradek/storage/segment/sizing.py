@@ -1,10 +1,16 @@
 """Sizes the segments of a topic for which nobody has set `segment.bytes`. It does no I/O.
 
 Retention and compaction work on whole, closed segments. So a segment holds at most a quarter of its log: a quarter of
-the log's bytes, of `retention.bytes` and of `retention.ms`. A growing log has about 25 segments when it reaches 1 GiB.
+the log's bytes, of `retention.bytes` and of `retention.ms`. A growing log has about 25 more segments than in Kafka when
+it reaches 4 GiB.
 
 Each append checks the bytes. The age is checked along with retention, because a roll for every few milliseconds of a
 short `retention.ms`, or of old records that are written quickly, would make thousands of files.
+
+With Kafka's fixed 1 GiB, twelve partitions fill a volume of 10 GiB before any limit applies, and a small fixed size
+would give a large partition thousands of files. The log's present size counts so that the rule also serves compaction,
+queues, and a limit that is lowered on a full disk. A segment is never split, so a large one stays until all its records
+may go.
 """
 
 from __future__ import annotations

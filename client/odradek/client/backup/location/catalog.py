@@ -2,9 +2,10 @@
 
     catalog.json   the ids of all backups, the cluster that owns the location, and the files that are known as damaged
 
-The holder of the lock writes the catalog *before* each manifest. So every backup of this release is in the catalog, and
-one that a listing lacks is looked up by its name. The catalog alone would not do: people delete manifests by hand, and
-releases before 0.6.0 write none. A restore needs no catalog, and the next backup replaces one that is lost.
+Object stores and their proxies sometimes list too few files, so no deletion may rest on a listing. The holder of the
+lock writes the catalog *before* each manifest. So every backup of this release is in the catalog, and one that a
+listing lacks is looked up by its name. The catalog alone would not do: people delete manifests by hand, and releases
+before 0.6.0 write none. A restore needs no catalog, and the next backup replaces one that is lost.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Turns a change of a policy into the controller's records, and gives a new queue its policy. Pure."""
+"""Turns a change of a policy into the controller's records, and gives a new queue its policy. Pure.
+
+The controller matches the policy against the queues, and writes the result in the same log entry. So all nodes agree on
+each queue's options at each index, and no message pays for a pattern.
+"""
 
 from __future__ import annotations
 

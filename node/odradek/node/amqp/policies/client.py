@@ -2,6 +2,9 @@
 
 `amqp/vhost_access` says who may. As with a binding, the permissions are checked when the policy is set. The topics of
 aliases lie outside the virtual host, so `amqp/permissions` checks them for each dead letter.
+
+A change needs permissions on the whole virtual host. A rule by pattern would have to prove which future names a regular
+expression can match.
 """
 
 from __future__ import annotations

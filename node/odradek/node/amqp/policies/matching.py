@@ -1,4 +1,8 @@
-"""Finds the policy of a queue or an exchange: of those that match it, the one with the highest priority. Pure."""
+"""Finds the policy of a queue or an exchange: of those that match it, the one with the highest priority. Pure.
+
+Of equal priorities the last name wins, so that all releases agree on the winner. Preferring a policy by its keys would
+change the effect of stored policies in an upgrade.
+"""
 
 from __future__ import annotations
 

@@ -2,6 +2,8 @@
 
 RE2 does that, but lacks lookarounds, with which RabbitMQ's users exclude names. Where a lookaround can stand at only
 one place in a name, it becomes a search of its own: `^(?!amq\\.).+` needs `^.+` to be found, and `^amq\\.` not to be.
+
+A pattern that backtracks could stop the controller, so backreferences and other lookarounds are refused.
 """
 
 from __future__ import annotations

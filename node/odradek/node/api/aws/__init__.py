@@ -1,5 +1,9 @@
 """Serves the actions of `node/aws` over HTTP: SQS in JSON or as forms, and SNS and STS as forms.
 
+This is not the HTTP listener, which admits a few hundred calls and refuses unknown host names. SQS needs thousands of
+long polls, and any name by which a container or a load balancer calls a node. It also does without uvicorn, because the
+cost of one small request sets a queue's rate.
+
 The path of one request:
 
 1. `connection` reads it from the socket, and `parsing` makes an `HttpRequest` of `messages` of it.

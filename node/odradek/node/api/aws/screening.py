@@ -5,6 +5,10 @@ whatever the page does, so a POST may name any host. It does not mark a GET. A p
 only for its own site, whose name it may have pointed at this node (DNS rebinding). So a GET needs a host name that no
 stranger controls, and that header unless it only reads. A page of another site can then send such a GET, but
 `HIDDEN_FROM_PAGES` keeps the response from it.
+
+Presigned URLs are refused. Without logins any signature passes, so an image on a web page could be such a request. With
+logins they would be safe, but a program that fails in every test gains nothing from them. An unsigned GET that only
+reads is served without logins, because start scripts wait with one.
 """
 
 from __future__ import annotations

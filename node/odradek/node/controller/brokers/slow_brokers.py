@@ -3,6 +3,8 @@
 Slow writes are better than refused ones. So that happens for one host at a time, and only while each replicated
 partition of that broker has `min.insync.replicas` without it, and at least two of three. Otherwise its replicas stay,
 or join again.
+
+The cost is that the removed replicas fall behind, and must catch up if another replica fails.
 """
 
 from __future__ import annotations

@@ -15,6 +15,9 @@ opening epoch is at least the number of seconds since 2020, which grows faster t
 A running librdkafka client ignores a lower epoch even if the topic has a new id. So the cluster notes the epoch of such
 a topic when it is deleted, and opens the next topic of that name above it.
 
+Restored batches get the epochs of this cluster's leaders, because the source's epochs would hide a failover during the
+restore from the replicas. The cost is that the source's own truncations are forgotten.
+
 Source: KIP-320; Kafka's Metadata and SubscriptionState; librdkafka's `rd_kafka_fetch_pos_cmp`.
 """
 

@@ -1,4 +1,7 @@
-"""Defines what the consumer of a Consume stream needs of a group member, in either group protocol."""
+"""Defines what the consumer of a Consume stream needs of a group member, in either group protocol.
+
+The classic protocol is the default, because existing programs expect `Revoking` to mean all partitions.
+"""
 
 from __future__ import annotations
 

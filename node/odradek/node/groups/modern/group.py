@@ -6,7 +6,8 @@ follow, and it gets those parts of its target that nobody else holds.
 
 A step that changes only a member's epoch is not stored, because one join would otherwise write a record for each
 member. So a new coordinator accepts any epoch from the stored one up to the assignment epoch. A zombie is still fenced:
-a member that gives up a partition is stored with the assignment epoch, which exceeds all that it had.
+a member that gives up a partition is stored with the assignment epoch, which exceeds all that it had. The cost is that
+`__consumer_offsets` can show an older epoch than the member has.
 
 Invariant: a partition or active task is given to a member only while no other member has it or is revoking it.
 Only the members of a share group have partitions in common.

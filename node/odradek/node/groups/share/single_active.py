@@ -9,6 +9,10 @@ Invariant: a term begins only when the last active member delivers no more. That
 has timed out (it counts its own session too), or has ended with its node, which then has no lease.
 
 To learn who is active, send ShareGroupDescribe: that member has `is_active`, which gRPC shows as `active`.
+
+The coordinator chooses, because it already stores the members and notices their loss. The queue's leader would have to
+learn that from the nodes after each failover, and could not tell a slow node from a dead one. The cost is that a node
+which keeps its lease but cannot reach the coordinator holds the queue up for a session timeout.
 """
 
 from __future__ import annotations

@@ -9,6 +9,9 @@ A watch has no timer, task or request of its own. All watches at one remote lead
 long poll for those that have woken, and beside it one request at a time that sets and cancels watches. No request is
 repeated. If one fails in any way, this node opens a new session and sets all its watches again. So neither a lost
 response nor a leader that has forgotten the session can lose a wake-up.
+
+If the node repeated each consumer's fetches as a Kafka client does, a few thousand idle queues would need a whole core.
+The cost of watches is one more round trip for the first message of a quiet queue that another node leads.
 """
 
 from __future__ import annotations

@@ -10,6 +10,9 @@ delivers nothing for that long. Invariants:
 1. The versions of an owner's writes have no gap: no update follows a write whose outcome is unknown.
 2. A callback is confirmed only by an update that was built after it began to wait.
 3. A response confirms the owner from the time of its request, however late it comes.
+
+Asking the coordinator before every delivery would double the round trips. If it is in this process and is its shard's
+only voter, the leader reads the owner from its state directly.
 """
 
 from __future__ import annotations

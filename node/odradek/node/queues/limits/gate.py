@@ -3,6 +3,9 @@
 The batches of all protocols come here, because such a topic has no fast path of Produce. A queue that is not loaded is
 loaded first. A batch is appended or refused as a whole, so that a repeated one is still recognised. The refusal names
 the records without room, and `publishing/writer` or the Python producer sends the others again.
+
+So a refused message costs no disk, and can never be delivered after a crash. Partitions do not share their counts,
+which would need a request between leaders for each batch.
 """
 
 from __future__ import annotations

@@ -5,7 +5,8 @@ shared request has a short timeout, and a stalled partition holds up the others 
 requests only with other slow batches. The leader recognizes the repetition, and only waits again.
 
 That timeout does not cover a log that hangs before its append, which leaves the whole request unanswered. Each of its
-batches is then repeated in a request of its own.
+batches is then repeated in a request of its own. A shorter wait for the response would split the requests to a leader
+that is merely busy, and so add to its load.
 
 A large batch is too costly to repeat. It has a request of its own, and the `budget` limits the number of those.
 """

@@ -10,6 +10,10 @@ None of this is stored: a leader reads the keys from its log (`look_ahead`). Inv
    again after the next record of its key.
 4. If a record is finished before its key is read, nobody knows which record must wait for it. So no record joins a line
    until that record is stored as finished.
+
+So stored state, backups and workers are the same as for any queue, and the order can be turned on and off. The cost is
+one write to the coordinator between two records of a key, and a look-ahead that one key's backlog can fill. An index of
+keys would avoid the second, but every publisher of the topic would pay for it.
 """
 
 from __future__ import annotations

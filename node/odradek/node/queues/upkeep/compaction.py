@@ -7,6 +7,11 @@ created or reset, and that the topic's configs are the same.
 
 A finished message stays finished, so a list may be applied late or twice. No list is stored: a new leader makes its
 own, and so does this one when a replica returns.
+
+One message with a long delay would otherwise keep a month of traffic on disk. A second log for delays would not help
+with a hung consumer or a starved priority, and appending the message again would change its offset and its order. The
+cost is that an unfinished message is copied when half of its segment is finished, and that a queue keeps up to twice
+its unfinished messages.
 """
 
 from __future__ import annotations

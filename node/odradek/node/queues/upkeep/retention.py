@@ -8,6 +8,9 @@ unfinished one still holds are left to `compaction`.
 
 Records that have expired or are past their retention may stay in the log after a visit. The next retention checks pass
 over the partition until something has changed (`idle_partitions`).
+
+The leader stores no offset up to which replicas may delete, so every failure keeps the records. A redrive or a new
+queue would first have to lower such an offset on all replicas.
 """
 
 from __future__ import annotations

@@ -3,6 +3,9 @@
 The batches of all protocols come here, because such a topic has no fast path of Produce. Transaction markers, a
 follower's copies and restored batches do not. A batch is appended or refused as a whole. The refusal names the invalid
 records, and `queues/publishing/writer` or the Python producer sends the others again.
+
+The node's own writes get no exception, or a dead-letter exchange would be a way around the rule. So a dead-letter topic
+cannot validate.
 """
 
 from __future__ import annotations

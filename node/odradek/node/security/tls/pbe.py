@@ -1,7 +1,11 @@
 """Decrypts the password-based encryption (PBE) of PKCS12 files and of encrypted PKCS#8 keys.
 
 `cryptography` has the ciphers, but decrypts only whole files, with one password, and not in all of Java's schemes.
-Source: RFC 8018, RFC 7292 (appendix B), RFC 7914, RFC 2268."""
+Source: RFC 8018, RFC 7292 (appendix B), RFC 7914, RFC 2268.
+
+RC2 is implemented here, because `pycryptodome` would be a second native library, and `oscrypto` is not maintained. This
+code decrypts only the operator's own files.
+"""
 
 from __future__ import annotations
 

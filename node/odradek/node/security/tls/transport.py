@@ -2,7 +2,10 @@
 
 The event loops' own TLS keeps 256 KB for each connection, and tells the protocol of a connection only after the
 handshake, which is too late for connection limits. Here each listener has a thread for its handshakes, so that a flood
-of them delays only other handshakes of that listener."""
+of them delays only other handshakes of that listener.
+
+OpenSSL still encrypts the records. A record layer of our own on a faster AES would be cryptography to maintain.
+"""
 
 from __future__ import annotations
 

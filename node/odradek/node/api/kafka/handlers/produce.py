@@ -1,8 +1,10 @@
 """Handles Produce requests. The usual ones take a fast path, which builds no message objects.
 
 `dataplane/produce` has the rules of both paths. The fast path appends in runs (`dataplane/produce_runs`), and leaves
-transactions, long work, the wait for a lease, length limits and the validation of schema ids to the handler.
-It also leaves requests of many partitions. The handler appends those in time slices, but with the fast path's checks.
+transactions, long work, the wait for a lease, length limits and the validation of schema ids to the handler. It also
+leaves requests of many partitions, where decoding is a small part of the cost. The handler appends those in time
+slices, but with the fast path's checks. So such a request counts against the memory limit, and other clients are served
+in between.
 
 A request has one batch per partition. With acks=0 it gets no response, and a failure closes the connection.
 Version 5 adds the log start offset, 8 record errors, 9 is flexible, 10 names the current leader (KIP-951), 12 adds the
