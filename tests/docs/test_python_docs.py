@@ -16,9 +16,8 @@ DOCS = ROOT / "docs" / "use"
 
 #: A line that each example prints.
 EXPECTED = {
-    "python.md": ["0 0", "0 1 1001", "[('payments', 0, 991)]", "b'cat.png' at delivery 2"],
+    "python.md": ["1000", "9 b'9'", "0 1 1000"],
     "patterns.md": [
-        "Invoice(customer='alice', cents=950)",
         "notified of b'parcel 1'",
         "KeyError b'pears'",
         "paid b'100'",

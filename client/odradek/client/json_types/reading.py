@@ -54,6 +54,10 @@ def json_as(kind: Any) -> Callable[[bytes], Any]:
     value of the wrong type. Of a union it takes the member whose fields fit best, and raises ValueError if several
     write the same fields: give each of them a `Literal` field then. Inside a model, pydantic's own rules apply.
 
+    The best fit is the member that ignores the fewest fields, then the one that needs the fewest defaults, and then the
+    one with the exact types. Times and durations are read from ISO 8601, and never from a number, which has no unit.
+    A dataclass's field is read as the subclass that has written it, if that adds fields and the reader has imported it.
+
     The id of a JSON Schema before the JSON, as in Confluent's wire format, is skipped.
     """
     if is_model(kind):
