@@ -2,7 +2,10 @@
 #
 #   docker build -f deploy/Dockerfile -t odradek .
 #
-# Without a package index in reach: `pip wheel -c constraints.txt -w deploy/wheels '.[protobuf,s3]'` first, and --build-arg PIP_NO_INDEX=1.
+# To build without a package index, first make the wheels on Linux, with a C compiler and the image's Python version:
+#
+#   rm -rf deploy/wheels; pip wheel -c constraints.txt -w deploy/wheels '.[protobuf,s3]'
+#   docker build -f deploy/Dockerfile --build-arg PIP_NO_INDEX=1 --build-arg BASE=my-debian -t odradek .
 ARG BASE=python:3.13-slim
 
 FROM ${BASE} AS build

@@ -65,7 +65,8 @@ backup:
   # `create` runs `odradek backup create --every` in a pod of its own. `follow` makes this cluster a standby of the
   # cluster that writes to the same location.
   run: ""
-  # One of these: s3://BUCKET/PREFIX, or a PersistentVolumeClaim that exists.
+  # One of these: s3://BUCKET/PREFIX, or a PersistentVolumeClaim that exists. With a claim, the location in the pod is
+  # /backups/data. A NetworkPolicy must let that pod (app.kubernetes.io/name: odradek-backup) reach the brokers' port 50051.
   location: ""
   claimName: ""
   # For `create`: the interval, and for how many days a backup is kept.
@@ -118,7 +119,8 @@ serviceAccount:
 
 # The `broker.rack` of each broker, by one of these.
 rack:
-  # A label of the pod's machine, such as topology.kubernetes.io/zone. It needs `serviceAccount`.
+  # A label of the pod's machine, such as topology.kubernetes.io/zone. It needs `serviceAccount`, and adds a
+  # ClusterRole. A pod does not start on a machine without the label. Afterwards, run `odradek cluster rebalance`.
   nodeLabel: ""
   # The racks of pod 0, 1 and so on, repeated for further pods. This does not place the pods.
   names: []

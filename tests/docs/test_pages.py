@@ -47,6 +47,7 @@ FOR_READING = [
     "docs/reference/cli.md",
     "docs/reference/grpc.md",
     "docs/reference/metrics.md",
+    "docs/reference/nodes.md",
     "docs/reference/protocol.md",
     "docs/reference/queues.md",
     "docs/reference/settings.md",

@@ -115,7 +115,7 @@ def restart(cluster: Cluster, node: int, settings: dict[str, str]) -> None:
 
 @pytest.mark.long
 def test_a_running_cluster_gets_tls_and_a_login_on_its_controller_listener(tmp_path: Path) -> None:
-    """In the three rounds of docs/operate/cluster.md. The controllers move to other ports by that."""
+    """In the three rounds of docs/reference/nodes.md. The controllers move to other ports by that."""
     secure = dict(zip((1, 2, 3), quiet_ports(3), strict=True))
     with Cluster(OdradekFromFile(), tmp_path) as cluster:
         for node in cluster.nodes:

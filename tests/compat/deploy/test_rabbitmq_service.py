@@ -67,7 +67,7 @@ def docker(packages):
 
 
 def write_project(folder, packages, has_logins):
-    broker = yaml.safe_load(re.findall(r"```yaml\n(.*?)```", MANUAL, re.DOTALL)[1])
+    broker = yaml.safe_load(re.findall(r"```yaml\n(.*?)```", MANUAL, re.DOTALL)[0])
     if not has_logins:
         for name in LOGINS:
             del broker["rabbitmq"]["environment"][name]

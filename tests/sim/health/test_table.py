@@ -32,7 +32,7 @@ class Row(NamedTuple):
 
 
 def _table():
-    page = (ROOT / "docs/operate/monitoring.md").read_text()
+    page = (ROOT / "docs/reference/nodes.md").read_text()
     section = page.partition("## Which check shows which failure")[2].partition("\n## ")[0]
     rows = [line.strip("| ").split(" | ") for line in section.splitlines() if line.startswith("|")]
     return {state: Row(*cells) for state, *cells in rows[2:]}
