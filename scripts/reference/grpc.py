@@ -37,6 +37,27 @@ A transaction is *open* until it is either *committed* (its writes take effect) 
 A queue's worker *settles* a message by reporting its outcome: *accept* (done), *release* (retry) or *reject* (give up).
 Until then, a *lock* reserves the message for that worker for a limited time.
 """
+_CONNECTIONS = """\
+## Connections
+
+Any call can have this metadata:
+
+* `authorization` has the credentials. A stream ends with `UNAUTHENTICATED` when its token expires.
+* `client-id` names the client for [quotas](../secure/quotas.md). If a quota would delay a call beyond its deadline, the
+  call fails at once with `RESOURCE_EXHAUSTED`.
+* `odradek-cluster-id` has the id that `GetCluster` returns. A node of another cluster, as behind a reused address,
+  refuses the call with `UNAVAILABLE` (`INCONSISTENT_CLUSTER_ID`) before it checks the credentials.
+
+A node that is cut off from its cluster ends streams and refuses writes with `UNAVAILABLE` (`BROKER_NOT_AVAILABLE`). It
+still answers queries, possibly with outdated data. `GetCluster` shows this state in `why_out_of_service`.
+
+`grpc.health.v1.Health/Check` needs no password, but it needs a client certificate if the port requires one. With
+`ssl.client.auth=requested`, an `SSL` port requires a certificate, and a `SASL_SSL` port asks for none. gRPC ignores
+`ssl.cipher.suites`, unless the node runs on Linux and the port requires client certificates.
+
+If no single address suits all clients, as when some run in containers, open a second port with the
+[setting](settings.md) `odradek.grpc.internal.listener`. The node's certificate must then be valid for both addresses.
+"""
 _FIRST = ("RecordService", "QueueService", "TopicService", "GroupService")
 
 #: The compiler locates a comment by the field numbers and indexes that lead to its element in the file's descriptor.
@@ -152,6 +173,7 @@ def pages() -> dict[Path, str]:
     blocks = [
         title("gRPC reference", "proto/odradek/v1/*.proto") + _INTRODUCTION,
         table(("Service", "What it does"), services),
+        _CONNECTIONS,
         *(block for file in files for block in _File(file).blocks()),
     ]
     return {DOCS / "reference" / "grpc.md": "\n".join(f"{block.rstrip()}\n" for block in blocks if block)}

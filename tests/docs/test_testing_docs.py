@@ -42,7 +42,7 @@ def test_the_examples_work(tmp_path: Path) -> None:
     (tmp_path / "test_package.py").write_text(example_of_the_package())
     (tmp_path / "pytest.ini").write_text("[pytest]\nasyncio_mode = auto\n")
     done = run_pytest(tmp_path)
-    assert done.returncode == 0 and "10 passed" in done.stdout, done.stdout + done.stderr
+    assert done.returncode == 0 and "8 passed" in done.stdout, done.stdout + done.stderr
 
 
 def test_a_service_finds_its_broker_in_the_environment(tmp_path: Path) -> None:

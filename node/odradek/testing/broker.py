@@ -87,6 +87,10 @@ class Broker:
     * `port`, `grpc_port`, `amqp_port`, `aws_port`: the ports for clients of Kafka, gRPC, AMQP, and SQS and SNS. 0
       picks a free port.
 
+    Some defaults differ from those of a node. Old records are never deleted (`log.retention.ms=-1`), groups start at
+    once (`group.initial.rebalance.delay.ms=0`) and accept short sessions (`group.min.session.timeout.ms=100`), and the
+    console is off. There is one coordinator shard, and there are no fetch sessions.
+
     Use the attribute `faults`, a `Faults` object, to make requests fail on purpose. One process can run several
     independent brokers.
     """

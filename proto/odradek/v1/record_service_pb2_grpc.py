@@ -64,6 +64,10 @@ class RecordServiceServicer:
         After UNAVAILABLE (NOT_ENOUGH_REPLICAS, LEADER_NOT_AVAILABLE), no record was written, and you can retry. After a
         timeout, a broken connection or another error, some or all records may have been written. Retry with the same
         `producer_name` and `sequence` to avoid duplicates.
+
+        Records without a key avoid partitions that have no leader. A request with a `producer_name` or a `transaction`
+        cannot do so, because its partition may hold an earlier attempt. It fails with UNAVAILABLE until the partition has
+        a leader again. To avoid that, give the topic three replicas, or set the `partition` of each new record.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

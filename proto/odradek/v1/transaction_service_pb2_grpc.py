@@ -94,15 +94,16 @@ class TransactionServiceServicer:
     def SendOffsets(self, request, context):
         """Adds a consumer group's new read positions to the transaction, so that they are saved only if the transaction
         commits. ABORTED (ILLEGAL_GENERATION) means that the group has rebalanced, so another consumer may now have your
-        partitions. In that case, abort the transaction, and read again from the group's committed offsets.
+        partitions. In that case, abort the transaction, and read again from the group's committed offsets. Open the
+        Consume stream with `Subscribe.exactly_once`, so that the stream commits nothing by itself.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
     def CommitTransaction(self, request, context):
-        """Commits the transaction. Call it only after all writes have succeeded. Consumers with
-        ISOLATION_LEVEL_READ_COMMITTED see the records shortly after the response.
+        """Commits the transaction. Call it only after all writes have succeeded, which the node does not check. Consumers
+        with ISOLATION_LEVEL_READ_COMMITTED see the records shortly after the response.
 
         If a commit gets no response, repeat the commit and never abort, because the first attempt may have succeeded. If
         the repeated commit fails with ABORTED, you cannot tell whether the first attempt succeeded. FAILED_PRECONDITION

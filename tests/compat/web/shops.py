@@ -1,4 +1,4 @@
-"""The programs of client/examples/web, run in a copy with the commands of docs/use/web-applications.md."""
+"""The programs of client/examples/web, run in a copy with the commands of their guide and their README."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from tests.support.processes.servers import HOST, Odradek, Server, free_port
 EXAMPLES = ROOT / "client" / "examples" / "web"
 PAGE = ROOT / "docs" / "use" / "web-applications.md"
 RELAY = "python relay.py"
+INSTRUCTIONS = PAGE.read_text(encoding="utf-8") + (EXAMPLES / "README.md").read_text(encoding="utf-8")
 
 
 class Framework(NamedTuple):
@@ -69,7 +70,7 @@ class Deployment(ExitStack):
         return run(self._shell(command), timeout_s=PATIENCE_S)
 
     def program(self, name: str, command: str, options: str = "") -> Program:
-        assert command in PAGE.read_text(encoding="utf-8"), f"the page does not have the command {command}"
+        assert command in INSTRUCTIONS, f"neither the guide nor the README has the command {command}"
         line = f"exec {command} {options.format(port=self._port)}"
         return self.enter_context(Program(self._shell(line), self._folder / f"{name}.log"))
 
@@ -107,7 +108,7 @@ class Shop(Deployment):
         super().__init__(folder, f"DATABASE_URL={postgres.url} ODRADEK_SERVER={server} {framework.variables}")
         self._url = postgres.url
         for command in framework.create_tables:
-            assert command in PAGE.read_text(encoding="utf-8"), command
+            assert command in INSTRUCTIONS, command
             self.run(command)
         self.relay = self.program("relay", RELAY)
         self.worker = self.program("worker", framework.worker)

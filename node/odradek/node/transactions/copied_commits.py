@@ -5,6 +5,19 @@ would answer INVALID_PRODUCER_ID_MAPPING, on which Flink fails at each attempt. 
 commits whose transactions the copy has as a whole. These are answered as done. All others get PRODUCER_FENCED, like the
 commit of a transaction that has timed out.
 
+A commit also gets PRODUCER_FENCED if the cluster cannot be sure, although it may have all the records:
+
+* The producer had begun another transaction with the same id, or the backup has several transactions of one epoch.
+* Flink 2 committed on Kafka 4, which raises the epoch at each commit. Kafka itself gives the same answer.
+* The backup is partial or too old to list commits, or `restore --topic` left out a topic that has records.
+* `migrate finish` ran with `--force`, Kafka is older than 3.0, or its ACLs hide the transactional id, a topic or the
+  cluster from the user.
+* Kafka keeps some topics, and the commit is older than its `producer.id.expiration.ms`.
+
+Backups include the commits, and each restore or migration replaces those of the previous one. `restore --topic` changes
+none if it uses `--as` or restores into the backup's own cluster. A commit names only its producer and epoch, so that of
+a producer that runs on through the move and reuses its epoch can be mistaken for an earlier one.
+
 The commits are kept apart from the transactional ids of this cluster. So an old producer id can begin, write and fence
 nothing, and a job can start from the same savepoint again after it has used the id here.
 

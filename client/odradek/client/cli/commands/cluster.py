@@ -48,6 +48,13 @@ With `-o json`, the output includes these keys:
   nodes_that_may_stop     you can safely stop one of these nodes
   without                 the result of --without, and what would fail if the node stopped
 
+A node can stop safely if a majority of the controllers stays up to date without it, and each of its
+partitions keeps min.insync.replicas in-sync replicas. A single node never passes that check.
+
+With ACLs, the command needs Describe on the cluster and the topics, and DescribeConfigs on the
+topics. Without them, it can overlook a failed controller, whereas --without exits with 6. So use
+--without in restart scripts.
+
 A broker that has just crashed can count as running for up to broker.session.timeout.ms.""",
     "reassign": """\
 In a terminal, the command asks for confirmation if a partition would get fewer replicas than it has

@@ -59,7 +59,9 @@ With -e, the command stops at the offsets where the partitions ended when it sta
 fails if a partition still has unread records but delivers none for 30 seconds.
 
 With -g in a pipeline, the command commits only records that the next program has read from the
-pipe."""
+pipe. On macOS and Windows, a program that ends at once, such as head, may get its records again. A
+named pipe on macOS does not show what was read, so its last 64 KiB count as read if the program
+keeps the pipe open for 10 seconds after the last record."""
 
 
 def fill(parser: CommandParser) -> None:

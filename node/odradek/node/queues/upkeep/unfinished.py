@@ -1,7 +1,8 @@
 """Lists the offsets of a partition that its queues still need, for the compaction of finished messages.
 
 A queue needs its open records, the records that it has not taken and that match its bindings, and the originals of its
-dead letters, which a redrive opens again. Everything else is finished, and only a reset can change that.
+dead letters, which a redrive opens again. Everything else is finished, and only a reset can change that. A
+reset does not stop a rewrite that has begun: the queue gets the records that are left, which can differ by replica.
 """
 
 from __future__ import annotations
