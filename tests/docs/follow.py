@@ -41,6 +41,7 @@ WHOLE = (
     "README.md",
     "docs/operate/tiered-storage.md",
     "docs/use/queues.md",
+    "docs/secure/permissions.md",
     "docs/secure/security.md",
 )
 COURSE = "docs/course/"

@@ -48,6 +48,7 @@ FOR_READING = [
     "docs/reference/grpc.md",
     "docs/reference/metrics.md",
     "docs/reference/nodes.md",
+    "docs/reference/permissions.md",
     "docs/reference/protocol.md",
     "docs/reference/queues.md",
     "docs/reference/settings.md",

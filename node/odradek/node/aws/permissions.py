@@ -1,7 +1,7 @@
 """Decides what a client may do to SQS's queues and SNS's topics, by the cluster's ACLs.
 
 The ACLs are those of AMQP. A queue is the topic and the group `sqs.NAME`, and an SNS topic counts as the topic
-`sns.NAME`. docs/secure/permissions.md has the table. The attribute `Policy` plays no part.
+`sns.NAME`. docs/reference/permissions.md has the table. The attribute `Policy` plays no part.
 
 Each `require_` function takes names, raises AwsError, and writes its decision to the audit log. An action calls it
 *before* it looks a name up, so that a refusal is the same whether or not the queue or topic exists.

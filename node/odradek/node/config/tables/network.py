@@ -36,10 +36,11 @@ ROWS = (
     Row("max.connection.creation.rate", "INT", "2147483647", ">=0", SUPPORTED, CLUSTER_WIDE,
         doc="Maximum number of new connections per second from clients to this node. Additional connections wait."),
     Row("max.connections", "INT", "2147483647", ">=0", SUPPORTED, CLUSTER_WIDE,
-        doc="Maximum number of connections of Kafka and AMQP clients to this node. Other nodes do not count."),
-    Row("max.connections.per.ip", "INT", "2147483647", ">=0", SUPPORTED, CLUSTER_WIDE,
-        doc="Maximum number of connections from one IP address to one Kafka or AMQP listener. Other nodes do not"
+        doc="Maximum number of connections of Kafka, AMQP, SQS and SNS clients to this node. Other nodes do not"
         " count."),
+    Row("max.connections.per.ip", "INT", "2147483647", ">=0", SUPPORTED, CLUSTER_WIDE,
+        doc="Maximum number of connections from one IP address to one listener for Kafka, AMQP, SQS or SNS."
+        " Other nodes do not count."),
     Row("max.connections.per.ip.overrides", "STRING", "", "", SUPPORTED, CLUSTER_WIDE,
         doc="Exceptions to max.connections.per.ip, as `address:number` pairs separated by commas."),
     Row("max.incremental.fetch.session.cache.slots", "INT", "1000", ">=0", SUPPORTED,

@@ -94,13 +94,16 @@ ROWS = (
     Row("sasl.oauthbearer.expected.issuer", "STRING", None, "", SUPPORTED,
         doc="Required value of a token's `iss` (issuer) claim."),
     Row("sasl.oauthbearer.jwks.endpoint.refresh.ms", "LONG", "3600000", "", SUPPORTED,
-        doc="How often the node reloads the public keys of the OAuth provider."),
+        doc="How often the node reloads the public keys of the OAuth provider. It also reloads them when a token"
+        " names an unknown key, and keeps the old keys while the provider is down."),
     Row("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "LONG", "10000", "", NOT_APPLICABLE),
     Row("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", "LONG", "100", "", NOT_APPLICABLE),
     Row("sasl.oauthbearer.jwks.endpoint.url", "STRING", None, "", SUPPORTED,
         doc="URL of the OAuth provider's public keys, which the node uses to verify tokens. The scheme can be"
         " `https`, `http` or `file`. Always set this URL if you enable `OAUTHBEARER`: without it, the node either"
-        " does not start or accepts unsigned tokens, which anyone can forge."),
+        " does not start or accepts unsigned tokens, which anyone can forge. If the provider has a private CA, add"
+        " the option `ssl.truststore.location` to the JAAS entry of `OAUTHBEARER`. The node respects the variable"
+        " `https_proxy`."),
     Row("sasl.oauthbearer.jwt.retriever.class", "CLASS",
         "org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever", "", SUPPORTED,
         doc="Keep the default. For existing Kafka files, the node also accepts `ClientCredentialsJwtRetriever` and"

@@ -12,7 +12,8 @@ ROWS = (
         " host names or addresses (subject alternative names)."),
     Row("ssl.cipher.suites", "LIST", "", "", SUPPORTED, PER_BROKER,
         doc="The cipher suites (sets of encryption algorithms) that TLS connections may use. Use their standard"
-        " names, such as `TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384`."),
+        " names, such as `TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384`. A list without `TLS_AES_256_GCM_SHA384` turns"
+        " TLS 1.3 off."),
     Row("ssl.client.auth", "STRING", "none", "required|requested|none", SUPPORTED, PER_BROKER,
         doc="Whether a client's certificate is mandatory (`required`), optional (`requested`) or not asked for"
         " (`none`). A `SASL_SSL` listener ignores this setting, unless you write it as"
@@ -39,7 +40,9 @@ ROWS = (
         doc="Format of the key store: `JKS`, `PKCS12` or `PEM`."),
     Row("ssl.principal.mapping.rules", "STRING", "DEFAULT", "", SUPPORTED,
         doc="Rules that turn the owner's name in a client certificate, such as `CN=alice`, into a user name."
-        " `DEFAULT` keeps the name unchanged, and `RULE:REGEX/REPLACEMENT/` rewrites it."),
+        " `DEFAULT` keeps the name unchanged, and `RULE:REGEX/REPLACEMENT/` rewrites it. An `L` or `U` after the"
+        " last slash makes the name lower or upper case. The first rule that matches the whole name applies, and"
+        " without one the node closes the connection. The regular expressions have Python's syntax."),
     Row("ssl.protocol", "STRING", "TLSv1.3", "", SUPPORTED, PER_BROKER,
         doc="The highest version of TLS that the node allows. The node uses this setting only when"
         " ssl.enabled.protocols is empty."),
