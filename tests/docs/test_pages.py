@@ -43,6 +43,7 @@ FOR_READING = [
     "docs/operate/production.md",
     "docs/operate/schema-registry.md",
     "docs/operate/upgrades.md",
+    "docs/reference/amqp.md",
     "docs/reference/anomalies.md",
     "docs/reference/cli.md",
     "docs/reference/grpc.md",

@@ -15,7 +15,7 @@ Start at `service`, which holds the parts. A queue is a topic of one partition w
 * The order between a program's connections, which may end at different processes: `host_clients`.
 * Without a client: `dead_lettering`, and `queues/upkeep`.
 
-docs/use/amqp.md has the main differences from RabbitMQ 4.2. These are the smaller ones:
+docs/reference/amqp.md has the main differences from RabbitMQ 4.2. These are the smaller ones:
 
 * The mechanism `ANONYMOUS` is not offered, the server's `product` is Odradek, and `amq.rabbitmq.trace` does not exist.
 * A confirm usually arrives before its message is delivered. A requeued message keeps its place in the queue, also with

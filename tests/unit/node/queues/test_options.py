@@ -107,7 +107,7 @@ def test_an_argument_that_release_0_5_0_would_ignore_needs_a_later_backup_format
 
 @pytest.mark.parametrize(
     ("page", "names"),
-    [("docs/use/amqp.md", NEW_ARGUMENTS), ("docs/use/sqs.md", NEW_ATTRIBUTES)],
+    [("docs/reference/amqp.md", NEW_ARGUMENTS), ("docs/use/sqs.md", NEW_ATTRIBUTES)],
     ids=["amqp", "sqs"],
 )
 def test_the_manual_has_each_new_option(page, names):

@@ -18,7 +18,7 @@ As at AWS, a parameter that the action does not know is ignored, so that newer S
 
 * A request has at most 8 MiB and 4,096 parameters, and is not compressed.
 * Browsers are refused. A GET must be signed in its headers, so presigned URLs do not work. Without logins, one that
-  only reads needs no signature.
+  only reads needs no signature, but a host name with a dot must then be in `odradek.http.hosts`.
 * There is one namespace. An answer has the region and the account of its request's ARN, or else those of the settings.
   Without the setting, the region is that of the signature.
 """

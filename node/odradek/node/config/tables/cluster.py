@@ -148,8 +148,9 @@ ROWS = (
         " transactions. Give all controllers the same value. The number is fixed once the cluster exists."),
     Row("odradek.definitions", "STRING", "", "", SUPPORTED,
         doc="A definitions file in JSON or YAML, such as an export of RabbitMQ, or a folder of such files. At each"
-        " start, the node creates what the cluster lacks of them before it serves clients, and changes nothing that"
-        " exists. It does not start if an entry cannot be served."),
+        " start, the node creates what the cluster lacks of them before it serves clients. It applies edits of the"
+        " files, and keeps what was changed only in the cluster. It does not start if an entry is invalid or"
+        " unsupported."),
     Row("odradek.grpc.advertised.listener", "STRING", "", "", SUPPORTED,
         doc="Address that gRPC clients are told to use for this node, as `host:port`. The default is"
         " odradek.grpc.listener."),
