@@ -1,6 +1,6 @@
 apiVersion: v2
 name: odradek
-description: A Kafka-compatible distributed log
+description: A distributed log and message queue for clients of Kafka, RabbitMQ, SQS and SNS
 type: application
 # The chart's own version. The value `image` chooses the release of Odradek.
 version: 1.5.0

@@ -14,6 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from odradek.client.cli.main import CommandParser, mount
+from odradek.client.cli.overview import RootParser
 from odradek.common.addresses import format_address, is_wildcard, split_address
 from odradek.common.version import VERSION
 from odradek.common.windows import IS_WINDOWS
@@ -92,14 +93,12 @@ def main(arguments: Sequence[str] | None = None, parent: Parent | None = None) -
     return int(options.run(options))
 
 
-def _parser() -> CommandParser:
-    parser = CommandParser(prog="odradek", description="A Kafka-compatible distributed log.")
+def _parser() -> RootParser:
+    parser = RootParser()
     parser.add_argument(
         "--version", action="version", version=f"odradek {VERSION}", help="show the version and exit"
     )
-    commands = parser.add_subparsers(
-        title="commands", metavar="COMMAND", required=True, parser_class=CommandParser
-    )
+    commands = parser.commands
     start = commands.add_parser(
         "start",
         help="run a node",

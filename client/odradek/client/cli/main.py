@@ -135,6 +135,12 @@ class CommandParser(argparse.ArgumentParser):
         setattr(parsed, several[-1].dest, [*(getattr(parsed, several[-1].dest) or []), *values])
         return []
 
+    def print_help(self, file: Any = None) -> None:
+        try:
+            super().print_help(file)
+        except BrokenPipeError:  # if stdout is unbuffered; otherwise `exit` meets it
+            drop_stdout()
+
     def exit(self, status: int = 0, message: str | None = None) -> NoReturn:
         try:
             sys.stdout.flush()

@@ -2,15 +2,18 @@
 
 import logging
 import os
+import re
 import signal
 import subprocess
 import sys
 from argparse import Namespace
 
 import pytest
+from tests.support.places import ROOT
 
 from odradek.client.cli import exits
 from odradek.client.cli import main as commands
+from odradek.node import cli
 
 HEAVY = (
     "asyncio",
@@ -41,6 +44,19 @@ def test_help_imports_nothing_heavy(arguments):
     )
     assert child.stderr.strip() == "" and child.returncode == 0
     assert "usage: odradek" in child.stdout
+
+
+def test_the_help_begins_with_the_first_sentence_of_the_readme(alone):
+    paragraph = (ROOT / "README.md").read_text(encoding="utf-8").split("\n\n")[1]
+    sentence = paragraph.replace("**", "").partition(". ")[0] + "."
+    assert alone("--help").out.split("\n\n")[1].split() == sentence.split()
+
+
+def test_the_help_lists_each_command_once_under_a_heading(alone):
+    text = alone("--help").out
+    listed = re.findall(r"^  ([a-z][a-z-]+)  +\S", text, re.MULTILINE)
+    assert sorted(listed) == sorted(cli._parser().commands.choices), "see GROUPS in client/cli/overview"
+    assert "\n\nqueues:\n  queue  " in text
 
 
 @pytest.mark.parametrize(("name", "_"), commands.COMMANDS)
@@ -200,10 +216,11 @@ def test_a_reader_that_goes_is_no_error(server, monkeypatch):
 @pytest.mark.parametrize(
     "arguments", [["--help"], ["topic", "list", "--help"], ["topic", "list", "-o", "json"]]
 )
-def test_a_reader_that_was_never_there_is_no_error(server, arguments):
+@pytest.mark.parametrize("unbuffered", ["", "1"])
+def test_a_reader_that_was_never_there_is_no_error(server, arguments, unbuffered):
     readable, writable = os.pipe()
     os.close(readable)
-    environ = {**os.environ, "ODRADEK_SERVER": server}
+    environ = {**os.environ, "ODRADEK_SERVER": server, "PYTHONUNBUFFERED": unbuffered}
     child = subprocess.run(
         [sys.executable, "-c", _CHILD, *arguments], stdout=writable, stderr=subprocess.PIPE, env=environ,
         timeout=30, check=False,
