@@ -57,6 +57,8 @@ from odradek.storage.log.purge_point import read_purge_point
 from odradek.testing import Broker, BrokerThread
 
 RELEASES = sorted(path.name.removesuffix(".tar.xz") for path in sample_data.FOLDER.glob("release-*"))
+SINCE_0_5 = RELEASES[RELEASES.index("release-0.5.0") :]
+SINCE_0_6 = RELEASES[RELEASES.index("release-0.6.0") :]
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 KEY_LOGINS = {
     "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,AWS:SASL_PLAINTEXT",
@@ -101,18 +103,20 @@ def test_the_data_of_a_release_comes_back(release, form, tmp_path, monkeypatch):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("form", ["killed", "stopped"])
-def test_epochs_and_commits_of_another_cluster_come_back(form, tmp_path):
+@pytest.mark.parametrize("release", SINCE_0_5)
+def test_epochs_and_commits_of_another_cluster_come_back(release, form, tmp_path):
     """The node has no logins here, because the repeated commit is sent without one."""
-    unpack("release-0.5.0", tmp_path)
+    unpack(release, tmp_path)
     with BrokerThread(settings=sample_data.SETTINGS, data=tmp_path / form, grpc=True) as broker:
         sample_data.check_format_21(broker)
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize("form", ["killed", "stopped", "backup"])
-def test_sqs_queues_sns_topics_and_access_keys_come_back(form, tmp_path, monkeypatch):
+@pytest.mark.parametrize("release", SINCE_0_5)
+def test_sqs_queues_sns_topics_and_access_keys_come_back(release, form, tmp_path, monkeypatch):
     """The broker's clock starts at the time of the recording, because SQS keeps no message for more than 14 days."""
-    unpack("release-0.5.0", tmp_path)
+    unpack(release, tmp_path)
     monkeypatch.setenv("ODRADEK_CONFIG", str(tmp_path / "profiles.toml"))
     behind_ms = wall_ms() - sample_data.recorded_ms(tmp_path)
     monkeypatch.setattr("odradek.testing.clock.wall_ms", lambda: wall_ms() - behind_ms)
@@ -149,9 +153,10 @@ def test_the_sample_data_of_a_format_opens_whole(number, tmp_path):
 
 @pytest.mark.ci
 @pytest.mark.parametrize("form", ["killed", "backup"])
-def test_what_format_23_adds_comes_back(form, tmp_path, monkeypatch):
-    """The archive has only what `fill_format_23` wrote. Release 0.5.0 may ignore that, so it needs no level."""
-    unpack("format-23", tmp_path)
+@pytest.mark.parametrize("archive", ["format-23", *SINCE_0_6])
+def test_what_format_23_adds_comes_back(archive, form, tmp_path, monkeypatch):
+    """`format-23` has only what `fill_format_23` wrote. Release 0.5.0 may ignore that, so it needs no level."""
+    unpack(archive, tmp_path)
     monkeypatch.setenv("ODRADEK_CONFIG", str(tmp_path / "profiles.toml"))
     data = None if form == "backup" else tmp_path / form
     with BrokerThread(settings=sample_data.SETTINGS, data=data, grpc=True) as broker:
