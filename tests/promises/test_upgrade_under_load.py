@@ -1,12 +1,12 @@
-"""Three nodes of release 0.4.0 are upgraded as the manual says, while three kinds of applications keep running."""
+"""Three nodes of an earlier release are upgraded as the manual says, while applications of each protocol run."""
 
 import contextlib
 import re
 
 import pytest
-from tests.promises.under_load.loads import CeleryTasks, NativeJobs, Transactions
+from tests.promises.under_load.loads import CeleryTasks, FifoMessages, NativeJobs, SqsMessages, Transactions
 from tests.support.processes.clusters import Cluster, OdradekFromFile
-from tests.support.processes.earlier_code import RELEASE_0_4_0, EarlierNode, unpack_commit
+from tests.support.processes.earlier_code import RELEASE_0_4_0, RELEASE_0_5_0, EarlierNode, unpack_commit
 from tests.support.processes.programs import PATIENCE_S
 from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
@@ -19,14 +19,16 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 NODES = (1, 2, 3)
 #: All timeouts have their defaults, so that a busy machine causes no failover.
 PROPERTIES = {"default.replication.factor": "3", "min.insync.replicas": "2"}
+#: The commit of each release, and its listeners besides Kafka's.
+RELEASES = {"0.4.0": (RELEASE_0_4_0, ("grpc", "amqp")), "0.5.0": (RELEASE_0_5_0, ("grpc", "amqp", "aws"))}
 
 
 @pytest.fixture
-def cluster(tmp_path):
-    unpack_commit(RELEASE_0_4_0, tmp_path)
+def cluster(release, tmp_path):
+    commit, protocols = RELEASES[release]
+    unpack_commit(commit, tmp_path)
     listeners = {
-        node: {f"odradek.{name}.listener": f"{HOST}:{free_port()}" for name in ("grpc", "amqp")}
-        for node in NODES
+        node: {f"odradek.{name}.listener": f"{HOST}:{free_port()}" for name in protocols} for node in NODES
     }
     with Cluster(EarlierNode(tmp_path), tmp_path, len(NODES), PROPERTIES, listeners) as cluster:
         cluster.start()
@@ -51,11 +53,19 @@ def await_progress(applications):
         application.await_progress()
 
 
+@contextlib.contextmanager
+def holding(queues):
+    with contextlib.ExitStack() as stack:
+        for queue in queues:
+            stack.enter_context(queue.holding())
+        yield
+
+
 def restart(cluster, node, flavour, applications):
     """Replace a node's program while workers hold messages. All applications must also work without the node."""
-    _, tasks, jobs = applications
+    _, *queues = applications
     run_until_it_succeeds(cluster, f"cluster health --without {node}")
-    with tasks.holding(), jobs.holding():
+    with holding(queues):
         assert cluster.nodes[node].stop(PATIENCE_S) == 0
         await_progress(applications)
         cluster.nodes[node].flavour = flavour
@@ -81,26 +91,33 @@ def assert_no_errors_in_logs(cluster):
         assert not error, f"node {node}: {log[error.start() :][:3000]}"
 
 
-def test_transactions_celery_and_native_workers_lose_nothing_in_a_rolling_upgrade(cluster, tmp_path):
+@pytest.mark.parametrize("release", RELEASES)
+def test_transactions_and_the_workers_of_queues_lose_nothing_in_a_rolling_upgrade(cluster, release, tmp_path):
     with contextlib.ExitStack() as stack:
         servers = grpc_servers(cluster)
         admin = stack.enter_context(sync.Admin(servers))
         transactions = stack.enter_context(Transactions(cluster, tmp_path / "transactions"))
         tasks = stack.enter_context(CeleryTasks(admin, tmp_path / "tasks", addresses(cluster, "amqp")))
         jobs = stack.enter_context(NativeJobs(admin, tmp_path / "jobs", cluster, servers))
-        applications = transactions, tasks, jobs
+        queues = [tasks, jobs]
         transactions.start()
         tasks.start()
-        jobs.start(EarlierNode(tmp_path), "0.4.0")
+        jobs.start(EarlierNode(tmp_path), release)
+        if release != "0.4.0":
+            for kind in SqsMessages, FifoMessages:
+                messages = stack.enter_context(kind(admin, tmp_path / kind.name, addresses(cluster, "aws")))
+                messages.start()
+                queues.append(messages)
+        applications = [transactions, *queues]
         await_progress(applications)
-        assert releases(admin) == ["0.4.0"] * len(NODES)
+        assert releases(admin) == [release] * len(NODES)
 
         for node in NODES:
             restart(cluster, node, OdradekFromFile(), applications)
         assert releases(admin) == [VERSION] * len(NODES)
 
         assert not has_newest_levels(admin)
-        with tasks.holding(), jobs.holding():
+        with holding(queues):
             assert main(["cluster", "features", "upgrade", "-s", servers]) == 0
             wait_until(lambda: has_newest_levels(admin), PATIENCE_S)
         await_progress(applications)
@@ -108,6 +125,6 @@ def test_transactions_celery_and_native_workers_lose_nothing_in_a_rolling_upgrad
         restart(cluster, 1, OdradekFromFile(), applications)
 
         transactions.finish_and_check()
-        tasks.finish_and_check(restarts=len(NODES) + 1)
-        jobs.finish_and_check(restarts=len(NODES) + 1)
+        for queue in queues:
+            queue.finish_and_check(restarts=len(NODES) + 1)
     assert_no_errors_in_logs(cluster)

@@ -1,10 +1,10 @@
-"""Three applications that run through an upgrade. Each waits for its own progress, and checks its own results."""
+"""The applications that run through an upgrade. Each waits for its own progress, and checks its own results."""
 
 import contextlib
 import json
 from collections import Counter
 
-from tests.promises.under_load import celery_tasks, copier, native_worker
+from tests.promises.under_load import celery_tasks, copier, native_worker, sqs_worker
 from tests.promises.under_load.holding import PAUSE, Hold
 from tests.support.clients.audit import assert_exactly_once_in_order
 from tests.support.clients.celery_site import Site
@@ -238,3 +238,49 @@ class NativeJobs(QueueApplication):
         super().finish_and_check(restarts)
         dead_letters = [json.loads(record.value) for record in read(self._cluster, f"dlq.{self.queue}")]
         assert {number for number, _ in dead_letters} == self.doomed()
+
+
+class SqsMessages(QueueApplication):
+    """A boto3 worker and a boto3 sender on a standard queue."""
+
+    name = "letters"
+    attributes = {}
+    kinds = ("plain", "plain", "delayed")
+
+    def __init__(self, admin, folder, addresses):
+        folder.mkdir()
+        super().__init__(admin, folder, Workers(folder, {}))
+        self.queue = f"sqs.{self.name}"
+        self._addresses = addresses
+        self._nodes = sqs_worker.Nodes(addresses)
+
+    def start(self):
+        self._nodes.call("create_queue", QueueName=self.name, Attributes=self.attributes)
+        self.processes["boto3"] = self.workers.spawn(
+            "boto3", sqs_worker.__name__, self.name, *self._addresses
+        )
+        self.start_publishing()
+
+    def publish(self, number, kind):
+        self._send(number, DelaySeconds=3 if kind == "delayed" else 0)
+
+    def _send(self, number, **options):
+        self._nodes.call("send_message", QueueUrl=self.name, MessageBody=str(number), **options)
+
+
+class FifoMessages(SqsMessages):
+    """The same on a FIFO queue. Its groups are small, because a held message holds up its group."""
+
+    name = "payments.fifo"
+    attributes = {"FifoQueue": "true"}
+    kinds = ("plain",)
+    group_size = 4
+
+    def publish(self, number, kind):
+        self._send(number, MessageGroupId=str(number // self.group_size), MessageDeduplicationId=str(number))
+
+    def finish_and_check(self, restarts):
+        super().finish_and_check(restarts)
+        first_runs = list(dict.fromkeys(self.workers.labels()))
+        by_group = sorted(first_runs, key=lambda number: number // self.group_size)
+        assert by_group == sorted(first_runs), "a group is out of order"
