@@ -3,7 +3,7 @@
 import re
 from typing import NamedTuple
 
-from tests.bench.definitions import FLUSHING, KAFKA, ODRADEK, RABBITMQ
+from tests.bench.definitions import FLUSHING, KAFKA, NATS, ODRADEK, RABBITMQ
 
 HEADING = "\n## Compared with other brokers\n"
 _HEADER = "| | Other broker | Its figure | Odradek's |\n|---|---|---:|---:|\n"
@@ -59,6 +59,18 @@ COPIES = [
     _SMALL_WRITES,
     _SMALL_WRITES._replace(rival="Kafka, set to sync", column=FLUSHING),
     _kafka("Median time from producer to consumer, ms", _REQUESTS, "End to end at 1,000 records/s, p50"),
+    _kafka(
+        "Lasting writes to a topic with tiered storage, MB/s",
+        "Writes during uploads to a folder",
+        "Greatest rate while the uploads must keep up",
+    ),
+    Copy(
+        "A queue whose 10 workers take one message at a time, messages/s",
+        "NATS",
+        "Queues on one node",
+        "Acknowledged, 1 a poll, 10 consumers",
+        NATS,
+    ),
     *_rabbitmq(
         "AMQP: 10 publishers and 10 consumers, prefetch 100, messages/s",
         "10 publishers and 10 consumers, 100 in flight and prefetch 100",
@@ -66,6 +78,13 @@ COPIES = [
     *_rabbitmq(
         "AMQP: median time to delivery at 200 messages/s, ms",
         "From publish to delivery at 200 messages/s, p50",
+    ),
+    Copy(
+        "AMQP: time to declare 10,000 queues and start their consumers, seconds",
+        "RabbitMQ",
+        "Many queues on one node",
+        "Time to declare them and to start the consumers †",
+        RABBITMQ,
     ),
     Copy(
         "SQS: 16 clients send, receive and delete, messages/s",
