@@ -42,6 +42,7 @@ from odradek.node.metadata.data_levels import RULES_LEVEL, VALIDATION_LEVEL
 from odradek.node.metadata.image import Configs, ResourceType
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.node import Node
+from odradek.node.queues.dead_letters.permissions import require_dead_letter_topic
 from odradek.node.queues.limits.permissions import with_limited_topics
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext
@@ -63,7 +64,7 @@ from odradek.proto.kafka.messages.configs import (
     ListConfigResourcesResponse,
 )
 from odradek.proto.kafka.schema import Message
-from odradek.proto.queue_configs import RULES
+from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, RULES
 from odradek.storage.log_config import VALIDATION_CONFIGS
 
 SHARED_ENTRIES_MAX: Final = 256
@@ -255,9 +256,11 @@ async def alter_configs(
     alterations, results = await slices.run(_alterations(asked_node, context, request, response))
     if await slices.run(_sets_any(alterations, ResourceType.TOPIC, VALIDATION_CONFIGS)):
         await node.data_format.require_level(VALIDATION_LEVEL, validate_only=request.validate_only)
-    if await slices.run(_sets_any(alterations, ResourceType.GROUP, RULES)):
-        if not context.is_node:
-            alterations, results = await _with_limited_topics(node, context, alterations, results)
+    sets_rules = await slices.run(_sets_any(alterations, ResourceType.GROUP, RULES))
+    sets_dead_letters = await slices.run(_sets_any(alterations, ResourceType.GROUP, (DEAD_LETTER_TOPIC,)))
+    if (sets_rules or sets_dead_letters) and not context.is_node:
+        alterations, results = await _permitted(node, context, alterations, results)
+    if sets_rules:
         await node.data_format.require_level(RULES_LEVEL, validate_only=request.validate_only)
     alter = node.controller.alter_configs if replaces else node.controller.incremental_alter_configs
     outcomes = await alter(alterations, validate_only=request.validate_only)
@@ -315,18 +318,21 @@ def _sets_any(alterations: list[ConfigAlteration], kind: ResourceType, names: Co
     return False
 
 
-async def _with_limited_topics(
+async def _permitted(
     node: Node, context: RequestContext, alterations: list[ConfigAlteration], results: list[_Result]
 ) -> tuple[list[ConfigAlteration], list[_Result]]:
-    """Return the changes, and their results, without those that set a length limit which the client may not set."""
+    """Return the changes, and their results, without those by which a group would affect another team's topic."""
     allowed = []
     open_results = []
     pace = slices.Limiter(_GROUPS_PER_TURN)
     for asked, result in zip(alterations, results, strict=True):
         await pace.turn()
         try:
-            is_group = asked.resource_type == ResourceType.GROUP
-            allowed.append(await with_limited_topics(node.call_ports, context, asked) if is_group else asked)
+            if asked.resource_type == ResourceType.GROUP:
+                require_dead_letter_topic(node.call_ports, context, asked)
+                allowed.append(await with_limited_topics(node.call_ports, context, asked))
+            else:
+                allowed.append(asked)
             open_results.append(result)
         except CallError as refusal:
             result.error_code = refusal.error
