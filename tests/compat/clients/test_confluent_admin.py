@@ -152,6 +152,14 @@ def test_broker_configs_are_described(node: Server) -> None:
     assert found["node.id"].is_read_only
 
 
+def test_a_new_topic_shows_that_it_syncs_each_record(node: Server) -> None:
+    admin = confluent.admin(node)
+    admin.create_topics([api.NewTopic("syncing", 1)])["syncing"].result(10)
+    resource = api.ConfigResource(api.ResourceType.TOPIC, "syncing")
+    found = admin.describe_configs([resource])[resource].result(10)
+    assert found["flush.messages"].value == "1"
+
+
 def test_describe_cluster(node: Server) -> None:
     admin = confluent.admin(node)
     found = admin.describe_cluster().result(10)

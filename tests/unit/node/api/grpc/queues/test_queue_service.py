@@ -308,6 +308,18 @@ async def test_a_partition_whose_leader_is_silent_has_no_start_offset_and_is_not
         await queue.ask("purge")
 
 
+@on_node
+async def test_a_record_with_a_priority_is_delivered_first_and_one_with_a_delay_last(node):
+    queue = await Queue(node.services).create(partition_count=1)
+    await queue.publish(b"delayed", delay_ms=5_000)
+    await queue.publish(b"plain")
+    await queue.publish(b"urgent", priority=7)
+    worker = await queue.worker(credit=1)
+    for number, value in enumerate([b"urgent", b"plain", b"delayed"], 1):
+        assert (await worker.message(number)).value == value
+        await worker.settle(ACCEPT, number)
+
+
 async def one_in_each_state(node):
     """Each value names its state. The ready one is in partition 1."""
     queue = await Queue(node.services).create(partition_count=2)
