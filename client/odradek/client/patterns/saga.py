@@ -83,7 +83,7 @@ class StepContext(NamedTuple):
 
     saga_id: str
     #: An id that stays the same when the action or compensation is repeated. Use it to recognize work that is already
-    #: done.
+    #: done. A compensation's key differs from that of its action.
     key: str
     #: The data that was passed to `SagaRunner.start`.
     data: Any
@@ -147,7 +147,8 @@ class SagaRunner:
     """Runs sagas step by step. If a step fails, the runner undoes the completed steps in reverse order.
 
     * `servers`: gRPC addresses or a `Cluster`.
-    * `topic`: the topic that stores the progress of the sagas. The runner creates it.
+    * `topic`: the topic that stores the progress of the sagas. The runner creates it. If you create it yourself, set
+      `retention.ms` and `retention.bytes` to -1, or the runner can forget sagas.
     * `saga`: the `Saga` to run.
     * `retry` (5 attempts): the `RetryPolicy` for actions.
     * `compensation_retry` (10 attempts): the `RetryPolicy` for compensations, the functions that undo steps. If all

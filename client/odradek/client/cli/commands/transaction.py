@@ -27,7 +27,8 @@ A transaction is in one of these states:
   complete_commit  the transaction is committed in every partition
   complete_abort   the transaction is aborted in every partition""",
     "abort": """\
-If the transactional id has no unfinished transaction, the command changes nothing and exits with 1.""",
+If the transactional id has no unfinished transaction, the command changes nothing and exits with 1.
+If the producer commits just as you abort, its commit may still succeed.""",
 }
 
 
