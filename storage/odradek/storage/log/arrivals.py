@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
 from itertools import islice
 
@@ -28,9 +29,8 @@ def summary_by_arrival(local: LocalLog, segment: Segment, config: LogConfig, now
         with suppress(CorruptSegmentError):  # retention is how a log gets rid of damage
             # The last batch arrived last, but one from before the topic had a queue does not say when.
             for offset in (segment.max_timestamp_offset, segment.next_offset - 1):
-                headers += (header for _, header in islice(segment.scan(segment.locate(offset)), 1))
-    # A batch that compaction has emptied has lost its arrival, and keeps its producer's time, however wrong.
-    times = [header.written_ms for header in headers if header.record_count]
+                headers += islice(_batches_back_from(segment, offset), 1)
+    times = [header.written_ms for header in headers]
     if headers and not (headers[-1].arrival_ms or headers[-1].is_control):
         # The last batch may have waited in its producer for up to NEAR_MS, while others arrived. The time of the file
         # says for how long, but a copy renews that time, and a power cut may set it back.
@@ -38,6 +38,17 @@ def summary_by_arrival(local: LocalLog, segment: Segment, config: LogConfig, now
         latest_ms = max(modified_ms, found.max_timestamp)
         times.append(min(latest_ms, headers[-1].written_ms + NEAR_MS))
     return found._replace(max_timestamp=max(times, default=found.max_timestamp))
+
+
+def _batches_back_from(segment: Segment, offset: int) -> Iterator[BatchHeader]:
+    """Yield the batches with records, from the one at `offset` to the segment's first.
+
+    A batch that compaction has emptied has lost its arrival, and keeps its producer's time, however wrong."""
+    while offset >= segment.base_offset and (found := next(segment.scan(segment.locate(offset)), None)):
+        _, header = found
+        if header.record_count:
+            yield header
+        offset = min(offset, header.base_offset) - 1
 
 
 def _has_only_gaps(local: LocalLog, segment: Segment) -> bool:

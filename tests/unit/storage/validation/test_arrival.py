@@ -13,6 +13,7 @@ from odradek.proto.kafka.record_batch import (
     TRANSACTIONAL,
     Record,
     build_batch,
+    gap_batch,
     iter_records,
     parse_header,
 )
@@ -137,3 +138,14 @@ def test_an_emptied_batch_with_a_future_timestamp_keeps_no_segment(storage):
     storage.flush()
     much_later_ms = NOW_MS + 2 * QUEUE.retention_ms
     assert summary_by_arrival(log.local, log.local.active, QUEUE, much_later_ms).max_timestamp == NOW_MS
+
+
+def test_a_gap_at_the_end_of_a_segment_hides_no_later_arrival(storage):
+    log = storage.open(QUEUE)
+    later_ms = NOW_MS + QUEUE.retention_ms
+    log.append_as_leader(queued({}, timestamp=NOW_MS), 0, NOW_MS)
+    log.append_as_leader(queued({}, timestamp=5), 0, later_ms)
+    for offset in 2, 3:
+        assert not log.append_as_follower(gap_batch(offset, offset + 1, 0), later_ms).error
+    storage.flush()
+    assert summary_by_arrival(log.local, log.local.active, QUEUE, later_ms + 1).max_timestamp == later_ms
