@@ -6,6 +6,7 @@ partition's objects, the first offset only rises, and the controller gives each 
 
 from __future__ import annotations
 
+import struct
 from collections.abc import Mapping, Sequence
 from random import Random
 from typing import Final, NamedTuple
@@ -115,7 +116,10 @@ def change_tier(image: MetadataImage, request: AskedChange, random: Random, now_
         record.offset = request.offset
         return [record] if request.offset > tier.first_offset else []
     if request.change == TierChange.BEGIN:
-        new = RemoteObject.unpack(request.packed_object)
+        try:
+            new = RemoteObject.unpack(request.packed_object)
+        except struct.error:
+            raise ItemError(ErrorCode.INVALID_REQUEST, "the description of the object is cut short") from None
         if not tier.end_offset <= new.base_offset < new.end_offset:
             raise ItemError(ErrorCode.OFFSET_OUT_OF_RANGE, f"uploads go on at offset {tier.end_offset}")
         record.packed_object = new._replace(token=random.randbytes(_TOKEN_BYTES)).pack()

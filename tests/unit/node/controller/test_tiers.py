@@ -123,3 +123,9 @@ def test_a_probe_holds_only_for_the_brokers_that_took_part():
     epochs = {one.broker_id: one.epoch for one in image.brokers.values()}
     assert store_refusal(image, PROBE._replace(broker_epochs=epochs)) is None
     assert "has started" in store_refusal(image, PROBE._replace(broker_epochs=epochs | {2: 0}))
+
+
+def test_an_object_that_is_cut_short_is_refused():
+    asked = AskedChange(TOPIC_ID, 0, LEADER_EPOCH, TierChange.BEGIN, packed_object=b"short")
+    with pytest.raises(ItemError, match="cut short"):
+        change_tier(Rows().image, asked, Random(0), 9)
