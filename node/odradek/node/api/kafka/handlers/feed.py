@@ -16,6 +16,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     ReadIndexRequest,
     ReadIndexResponse,
 )
+from odradek.raft.ports import RaftStoppedError
 
 _QUORUM_TIMEOUT_S: Final = 1.0
 
@@ -86,6 +87,6 @@ async def _read_index(node: Node) -> int | None:
     try:
         async with asyncio.timeout(_QUORUM_TIMEOUT_S):
             await node.current()
-    except TimeoutError:
+    except (TimeoutError, RaftStoppedError):
         return None
     return node.image.applied_index
