@@ -76,3 +76,19 @@ def test_the_current_topic_the_default_and_none_need_no_permission(stage):
     for topic in "dlq.billing", "dlq.eve", "":
         choose(stage, topic)
         assert chosen(stage) == topic
+
+
+def test_the_default_name_gives_no_access_to_a_topic_that_another_queue_has_chosen(stage):
+    stage.admin("create_queue", "billing", dead_letter_topic="dlq.orders")
+    grant(stage, "ALL GROUP orders")
+    with pytest.raises(errors.AccessDeniedError, match=REFUSED):
+        as_eve(stage, "create_queue", "orders", topic="eve")
+    grant(stage, "WRITE TOPIC dlq.orders")
+    as_eve(stage, "create_queue", "orders", topic="eve")
+    assert stage.admin("describe_queue", "orders").dead_letter_topic == "dlq.orders"
+
+
+def test_the_permissions_of_a_restore_suffice_for_a_topic_that_it_leaves_alone(stage):
+    grant(stage, "ALTER CLUSTER", "READ TOPIC dlq.billing")
+    choose(stage, "dlq.billing")
+    assert chosen(stage) == "dlq.billing"

@@ -329,7 +329,7 @@ async def _permitted(
         await pace.turn()
         try:
             if asked.resource_type == ResourceType.GROUP:
-                require_dead_letter_topic(node.call_ports, context, asked)
+                await require_dead_letter_topic(node.call_ports, context, asked)
                 allowed.append(await with_limited_topics(node.call_ports, context, asked))
             else:
                 allowed.append(asked)
