@@ -1,6 +1,7 @@
 """`odradek backup restore` into a broker in use: the state of groups and queues, new names, and what would expire."""
 
 import asyncio
+import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -337,6 +338,21 @@ def test_unread_records_that_would_expire_are_named_and_can_be_kept(broker, admi
     assert "config set topic:t retention.ms=604800000" in run("restore --topic t -c retention.ms=7d")
     run("restore --topic t --as unasked -c retention.ms=7d --yes")
     assert [admin.get_topic(one).configs["retention.ms"] for one in ("t", "unasked")] == ["-1", "604800000"]
+
+
+@ci
+def test_the_commands_that_end_the_keeping_also_limit_the_dead_letter_topic_again(broker, admin, run):
+    def retention_days():
+        return [int(admin.get_topic(one).configs["retention.ms"]) // DAY_MS for one in ("q", "dlq.q")]
+
+    run("queue create q", "config set topic:q odradek.queue.keep.unfinished=false")
+    put(broker, "q", b"waiting")
+    run("save", "queue delete q", "topic delete q dlq.q")
+    broker.advance_clock(8 * 86_400)
+    said = run("restore --keep-expired")
+    wait_until(lambda: admin.get_topic("dlq.q").configs.get("retention.ms") == "-1", 20, "the raised limit")
+    run(*re.findall(r"odradek (config [^;\n]+)", said))
+    assert retention_days() == [7, 7]
 
 
 @ci
