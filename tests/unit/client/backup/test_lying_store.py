@@ -171,6 +171,8 @@ class LyingStore(Memory):
         self.late = []
         self.uncatalogued = set()
         self.before_delete = None
+        self.lists = {}
+        """Each chunk list as it was sent, before it could rot or be deleted."""
 
     def _lies(self, chance):
         return self.is_lying and self.rng.random() < chance
@@ -183,6 +185,8 @@ class LyingStore(Memory):
         return {name: len(self.files[name]) for name in sorted(names)}
 
     def write(self, name, data):
+        if name.endswith(".list"):
+            self.lists[name] = data
         if name.startswith("locks") or not self._lies(0.08):
             return super().write(name, data)
         outcome = self.rng.choice(["refused", "lost", "unanswered", "late", "also late"])
@@ -233,7 +237,13 @@ class History:
 
         async def note_write(archive, backup_id, manifest):
             if manifest.HasField("snapshot"):
-                self.written[backup_id] = manifest, self.cluster.content()
+                # The service folds old chunks into spans, which name no files. A reader finds those in the lists.
+                honest = Memory()
+                honest.files |= self.store.lists
+                await write(Archive(honest), backup_id, manifest)
+                backup = await Archive(honest).read(backup_id)
+                assert not backup.problem
+                self.written[backup_id] = backup.manifest, self.cluster.content()
             return await write(archive, backup_id, manifest)
 
         monkeypatch.setattr(Archive, "write", note_write)
