@@ -14,7 +14,7 @@ from tests.support.clients.task_workers import Workers
 from tests.support.processes.programs import PATIENCE_S, repeating
 from tests.support.waiting import wait_until
 
-from odradek.client import OdradekError, sync
+from odradek.client import OdradekError, Position, TopicPartition, sync
 from odradek.common.version import VERSION
 
 #: The unfinished messages of a queue. Workers wait below the one number and the publisher at the other, so there is a
@@ -284,3 +284,5 @@ class FifoMessages(SqsMessages):
         first_runs = list(dict.fromkeys(self.workers.labels()))
         by_group = sorted(first_runs, key=lambda number: number // self.group_size)
         assert by_group == sorted(first_runs), "a group is out of order"
+        (end,) = self._admin.list_offsets({TopicPartition(self.queue, 0): Position.latest()}).values()
+        assert end == self._published, "a repeated send was not recognized"
