@@ -51,7 +51,7 @@ async def _name_earlier_backups(
     for name in list(found)[:_NAMED_TOPICS_MAX]:
         complain(
             f"{name} was made again or trimmed before backup {backup.backup_id}: its earlier records are in"
-            f" {_described(found[name])}"
+            f" {_described(found[name])}. If a restore made it again, you do not need them"
         )
     if others := list(found)[_NAMED_TOPICS_MAX:]:
         complain(f"{few(others)} were made again or trimmed too: --topic NAME --dry-run names their backups")

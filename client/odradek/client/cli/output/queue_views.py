@@ -270,9 +270,11 @@ def _declaration(amqp: AmqpQueue) -> Iterable[str]:
 
 def _order(queue: Queue) -> Iterable[str]:
     key = "group" if queue.sqs else "key"
-    if queue.ordered:
+    if queue.ordered and queue.counts.blocked:
         waiting = counted(queue.counts.blocked, "message")
         yield f"  order:        by {key}, with at least {waiting} behind an earlier one"
+    elif queue.ordered:
+        yield f"  order:        by {key}"
     for one in queue.partitions:
         if one.blocking_key is not None:
             yield (

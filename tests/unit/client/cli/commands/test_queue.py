@@ -90,6 +90,7 @@ def test_create_sets_changes_and_removes_limits(odradek, described):
 def test_a_full_queue_and_a_blocking_key_are_shown(odradek, server, described, monkeypatch):
     monkeypatch.setattr(key_order, "WAITING_MAX", 100)
     odradek("queue", "create", "keyed", "--ordered", "--max-length", "110")
+    assert "order:        by key\n" in odradek("queue", "describe", "keyed").out
     with Producer(server) as producer:
         producer.send_many("keyed", [b"v"] * 110, keys=[b"busy\x1b"] * 110)
     with QueueConsumer(server, "keyed", credit=2) as worker:
@@ -99,6 +100,7 @@ def test_a_full_queue_and_a_blocking_key_are_shown(odradek, server, described, m
         assert queue["ordered"] and queue["partitions"][0]["blocking_key"].startswith("busy")
         text = odradek("queue", "describe", "keyed").out
         assert "109 ready messages, then it refuses publishers" in text and "full:         yes" in text
+        assert "by key, with at least 109 messages behind an earlier one" in text
         assert "with the key 'busy\\x1b'" in text
         assert re.search(r"^keyed .* blocked,? ?full$", odradek("queue", "list").out, re.MULTILINE)
     odradek("queue", "create", "keyed", "--unordered", "--max-length", "none")
