@@ -176,6 +176,14 @@ def test_the_trial_start_fails_if_a_node_would_not_start(settings, said, tmp_pat
         assert (said or "") in pods.log("odradek-0")
 
 
+@pytest.mark.usefixtures("namespaces")
+def test_the_trial_start_only_warns_of_a_misspelled_name(tmp_path):
+    objects = rendered({"settings": {"log.retention.huors": 24}})
+    with Pods(["odradek-0"], tmp_path) as pods:
+        assert pods.run_job("odradek-0", trial_of(objects)) == 0
+        assert "log.retention.huors is not a known setting and is ignored" in pods.log("odradek-0")
+
+
 @pytest.mark.parametrize(("value", "kind"), [("configMapName", "configMap"), ("secretName", "secret")])
 def test_only_the_brokers_mount_the_definitions(value, kind):
     assert rendered({"definitions": None}) == rendered({})  # as with --reuse-values from an earlier chart
