@@ -40,7 +40,7 @@ spec:
       automountServiceAccountToken: false
       # A service whose name begins with kafka would give variables that look like settings.
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 65
       securityContext: {{ toJson $.Values.podSecurityContext }}
       imagePullSecrets: {{ toJson $.Values.imagePullSecrets }}
       nodeSelector: {{ toJson $.Values.nodeSelector }}
@@ -199,6 +199,12 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 10
             failureThreshold: 6
+          {{- if $isBroker }}
+          # The service still sends new connections to a deleted pod for a moment, and a node that stops refuses them.
+          lifecycle:
+            preStop:
+              exec: {command: [sleep, "5"]}
+          {{- end }}
           resources: {{ toJson $own.resources }}
           securityContext: {{ include "odradek.restricted" $ }}
           volumeMounts:

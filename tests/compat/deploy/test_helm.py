@@ -147,6 +147,15 @@ def test_new_settings_change_nothing_that_a_running_pod_reads(values):
         assert settings_of(pods_of(new)[name])["num.partitions"] == "three"
 
 
+def test_a_deleted_broker_serves_until_the_service_has_dropped_it():
+    pods = pods_of(rendered(SEPARATE))
+    broker = pods["odradek-0"]["spec"]
+    program, seconds = broker["containers"][0]["lifecycle"]["preStop"]["exec"]["command"]
+    assert program == "sleep"
+    assert 0 < int(seconds) <= broker["terminationGracePeriodSeconds"] - 60
+    assert "lifecycle" not in pods["odradek-controller-0"]["spec"]["containers"][0]
+
+
 def test_the_trial_start_comes_before_an_upgrade_and_is_no_node_of_the_cluster():
     objects = rendered(SECURED | ZONES | {"trialStart": None})  # as with --reuse-values from an earlier chart
     assert objects["Job", "odradek-trial"]["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade"
