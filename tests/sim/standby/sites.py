@@ -146,6 +146,7 @@ class Command:
     def __init__(self, scheduler, work):
         self._scheduler = scheduler
         self.loop = HostLoop(scheduler, work.__qualname__)
+        self.loop._born_us = 0  # one clock for all, as the rounds of one service are several commands
         self.loop.owner = self
         self.is_killed = False
         self._calls_left = 0
