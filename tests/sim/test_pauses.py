@@ -102,8 +102,10 @@ def test_a_pause_of_all_nodes_changes_nothing(start, seconds):
     assert (terms(world), orders(world)) == before
 
 
-@pytest.mark.parametrize("paused", [ci("nodes"), long("voters")])
-def test_records_without_acks_wait_for_the_lease_in_order(start, paused):
+@pytest.mark.ci
+@pytest.mark.parametrize(("paused", "seconds"), [("nodes", 12), ("voters", 5)])
+def test_records_without_acks_wait_for_the_lease_in_order(start, paused, seconds):
+    """A longer pause of only the voters takes the broker out of service, and it closes the connection."""
     world = start(controllers=1)
     address, producer = leader(world).address, writer(world)
     producer.stop()
@@ -120,8 +122,8 @@ def test_records_without_acks_wait_for_the_lease_in_order(start, paused):
 
     world.add_client("sender", send)
     world.run(0.5)
-    pause(world, getattr(world.cluster, paused), 12)
-    world.run(1)
+    pause(world, getattr(world.cluster, paused), seconds)
+    world.run(13 - seconds)
     assert leader(world).broker._node.replicas.get(*ORDERS).log.log_end_offset == producer._next
 
 
