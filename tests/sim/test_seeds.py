@@ -139,7 +139,7 @@ def test_one_seed_breaks_no_invariant() -> None:
     [
         pytest.param(10, (*USUAL, *CONDITIONS), marks=pytest.mark.ci),
         pytest.param(
-            20, (*USUAL, *CONDITIONS, *OPERATIONS, "fault kill", "fault isolate"), marks=pytest.mark.long
+            30, (*USUAL, *CONDITIONS, *OPERATIONS, "fault kill", "fault isolate"), marks=pytest.mark.long
         ),
     ],
 )
