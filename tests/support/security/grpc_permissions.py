@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import replace
+from importlib import import_module
 
 from google.protobuf.json_format import ParseDict
 from grpc import StatusCode
@@ -18,8 +19,7 @@ from odradek.v1.record_service_pb2 import ConsumeResponse
 METHODS = {method.name: method for servicer in services.servicers() for method in servicer.methods}
 REQUESTS = {
     rpc.name: getattr(module.pb, rpc.input_type.name)
-    for name, module in vars(services).items()
-    if name.endswith("_service")
+    for module in (import_module(one.module) for one in services.SERVICES)
     for service in module.pb.DESCRIPTOR.services_by_name.values()
     for rpc in service.methods
 }

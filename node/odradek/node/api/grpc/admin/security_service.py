@@ -42,8 +42,6 @@ from odradek.proto.kafka.messages.scram import (
 )
 from odradek.v1 import security_service_pb2 as pb
 
-MESSAGE_BYTES_MAX: Final = 256 * 1024
-"""The largest request. It keeps a request's lists short enough for one turn of the event loop."""
 _ANY, _LITERAL, _PREFIXED = 1, 3, 4
 _DENY, _ALLOW = 2, 3
 _RESOURCE_TYPES: Final = {name: number for name, number in pb.AclResourceType.items() if number}

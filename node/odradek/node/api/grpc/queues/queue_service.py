@@ -50,7 +50,6 @@ from odradek.v1 import group_service_pb2 as group_pb
 from odradek.v1 import queue_service_pb2 as pb
 from odradek.v1 import record_pb2
 
-MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024
 PEEK_LIMIT: Final = 10
 PEEK_LIMIT_MAX: Final = 1_000
 PEEK_BYTES_MAX: Final = 3 * 1024 * 1024

@@ -21,8 +21,6 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.v1 import record_service_pb2 as pb
 
 PRODUCER_NAME_BYTES_MAX: Final = 255
-MESSAGE_BYTES_MAX: Final = 16 * 1024 * 1024
-"""The largest request. gRPC blocks the event loop while it copies one."""
 
 
 async def publish(call: GrpcCall, request: pb.PublishRequest | pb.PublishStreamRequest) -> pb.PublishResponse:
