@@ -61,8 +61,8 @@ class TopicExpiry:
         self._counts: Counter[str] = Counter()
         self.exceeded: set[str] = set()
         """The settings by which retention deletes records, read or not."""
-        self.dead_letter_topics: dict[str, TopicExpiry] = {}
-        """Those of this topic's queues, by name. The controller raises their limits with this topic's."""
+        self.dead_letter_topics: set[str] = set()
+        """Those of this topic's queues. The controller raises their limits with this topic's, and never lowers them."""
 
     def add_reader(self, group_id: str, index: int, offset: int, *, shares: bool, is_queue: bool) -> None:
         self._positions[group_id][index] = offset
@@ -134,23 +134,25 @@ class TopicExpiry:
 
     def remedies(self) -> Iterator[str]:
         """Say what it takes to keep the records, and how to undo it."""
-        commands = self._commands_to_limit(self.exceeded)
-        for dead_letters in self.dead_letter_topics.values():
-            commands += dead_letters._commands_to_limit(self.exceeded)
+        # As the topic's own, the cluster's size limit would delete unfinished messages.
+        inherited = self.exceeded & {_BY_SIZE} if self._size_waits_for_queues else set()
+        commands = [f"odradek config delete topic:{self._name} {one}" for one in inherited]
+        if own := sorted(self.exceeded - inherited):
+            limits = " ".join(f"{one}={self._limits[one]}" for one in own)
+            commands.append(f"odradek config set topic:{self._name} {limits}")
         if commands:
             yield f"{self._name} keeps its records, and grows, until you run: {'; '.join(commands)}"
+            yield from map(self._remedy_for_dead_letters, sorted(self.dead_letter_topics))
         if count := self._counts["overdue"]:
             yield f"{self._name} gets {counted(count, 'message')} without the ttl"
 
-    def _commands_to_limit(self, lifted: set[str]) -> list[str]:
-        """Return the commands that give these settings their values back."""
-        # As the topic's own, the cluster's size limit would delete unfinished messages.
-        inherited = lifted & {_BY_SIZE} if self._size_waits_for_queues else set()
-        commands = [f"odradek config delete topic:{self._name} {one}" for one in inherited]
-        if own := sorted(lifted - inherited):
-            limits = " ".join(f"{one}={self._limits[one]}" for one in own)
-            commands.append(f"odradek config set topic:{self._name} {limits}")
-        return commands
+    def _remedy_for_dead_letters(self, topic: str) -> str:
+        # With a value of its own, the topic would no longer follow its queue's.
+        command = f"odradek config delete topic:{topic} {' '.join(sorted(self.exceeded))}"
+        return (
+            f"unless you have set its limits yourself, {topic} grows too."
+            f" To let its old dead letters expire, run this after that: {command}"
+        )
 
 
 def expiries_of(
@@ -171,8 +173,8 @@ def expiries_of(
     for group in plan.groups:
         dead_letters = queues.get(group.group_id, {}).get(DEAD_LETTER_TOPIC, "").strip()
         for one in group.partitions:
-            if dead_letters in found:
-                found[one.topic].dead_letter_topics[dead_letters] = found[dead_letters]
+            if dead_letters:
+                found[one.topic].dead_letter_topics.add(dead_letters)
             found[one.topic].add_reader(
                 group.group_id,
                 one.partition,

@@ -341,18 +341,21 @@ def test_unread_records_that_would_expire_are_named_and_can_be_kept(broker, admi
 
 
 @ci
-def test_the_commands_that_end_the_keeping_also_limit_the_dead_letter_topic_again(broker, admin, run):
-    def retention_days():
-        return [int(admin.get_topic(one).configs["retention.ms"]) // DAY_MS for one in ("q", "dlq.q")]
+@pytest.mark.parametrize("deleted", ["q", "q dlq.q"])
+def test_the_commands_that_end_the_keeping_let_dead_letters_expire_again(broker, admin, run, deleted):
+    def retention_ms():
+        return admin.get_topic("dlq.q").configs.get("retention.ms")
 
     run("queue create q", "config set topic:q odradek.queue.keep.unfinished=false")
     put(broker, "q", b"waiting")
-    run("save", "queue delete q", "topic delete q dlq.q")
+    run("save", f"topic delete {deleted}")
     broker.advance_clock(8 * 86_400)
-    said = run("restore --keep-expired")
-    wait_until(lambda: admin.get_topic("dlq.q").configs.get("retention.ms") == "-1", 20, "the raised limit")
+    said = run("restore --topic q --keep-expired")
+    wait_until(lambda: retention_ms() == "-1", 20, "the lifted limit")
     run(*re.findall(r"odradek (config [^;\n]+)", said))
-    assert retention_days() == [7, 7]
+    assert retention_ms() is None
+    run("config set topic:q retention.ms=30d")
+    wait_until(lambda: retention_ms() == str(30 * DAY_MS), 20, "the inherited limit")
 
 
 @ci
