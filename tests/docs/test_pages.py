@@ -45,6 +45,7 @@ FOR_READING = [
     "docs/operate/upgrades.md",
     "docs/reference/amqp.md",
     "docs/reference/anomalies.md",
+    "docs/reference/backups.md",
     "docs/reference/cli.md",
     "docs/reference/grpc.md",
     "docs/reference/metrics.md",
