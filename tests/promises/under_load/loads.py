@@ -269,7 +269,7 @@ class SqsMessages(QueueApplication):
 
 
 class FifoMessages(SqsMessages):
-    """The same on a FIFO queue. Its groups are small, because a held message holds up its group."""
+    """A boto3 worker and sender on a FIFO queue. Its groups are small, because a held message holds up its group."""
 
     name = "payments.fifo"
     attributes = {"FifoQueue": "true"}

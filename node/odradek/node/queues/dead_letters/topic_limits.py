@@ -43,8 +43,8 @@ _INHERITED: Final = (97, "")
 def follows(config: NodeConfig, dead_letters: str, queue: str) -> bool:
     """Whether a dead-letter topic follows the limits of a queue that names it.
 
-    A queue can name any dead-letter topic. So with ACLs only the queue's default one follows it. Otherwise a user could
-    change the limits of another user's topic."""
+    Write on a dead-letter topic is enough to name it. So with ACLs only the queue's default one follows it. Otherwise a
+    user could change the limits of another user's topic."""
     return not config.value("authorizer.class.name") or dead_letters == default_dead_letter_topic(
         config, queue
     )
