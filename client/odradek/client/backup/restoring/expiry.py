@@ -17,7 +17,7 @@ from odradek.client.filling.settings import QUEUE_ENABLE, is_true, with_defaults
 from odradek.client.text.wording import counted, few
 from odradek.proto.kafka.record_batch import BatchHeader, iter_records
 from odradek.proto.kafka.schema import Buffer
-from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, is_queue
+from odradek.proto.queue_configs import is_queue
 from odradek.proto.queue_headers import valid_queue_headers
 
 _SOON_MS: Final = 3_600_000
@@ -61,8 +61,6 @@ class TopicExpiry:
         self._counts: Counter[str] = Counter()
         self.exceeded: set[str] = set()
         """The settings by which retention deletes records, read or not."""
-        self.dead_letter_topics: set[str] = set()
-        """Those of this topic's queues. The controller raises their limits with this topic's, and never lowers them."""
 
     def add_reader(self, group_id: str, index: int, offset: int, *, shares: bool, is_queue: bool) -> None:
         self._positions[group_id][index] = offset
@@ -132,27 +130,9 @@ class TopicExpiry:
             lost = counted(counts["overdue"], "waiting message")
             yield f"up to {lost} of {self._name} will expire soon after the restore (ttl)"
 
-    def remedies(self) -> Iterator[str]:
-        """Say what it takes to keep the records, and how to undo it."""
-        # As the topic's own, the cluster's size limit would delete unfinished messages.
-        inherited = self.exceeded & {_BY_SIZE} if self._size_waits_for_queues else set()
-        commands = [f"odradek config delete topic:{self._name} {one}" for one in inherited]
-        if own := sorted(self.exceeded - inherited):
-            limits = " ".join(f"{one}={self._limits[one]}" for one in own)
-            commands.append(f"odradek config set topic:{self._name} {limits}")
-        if commands:
-            yield f"{self._name} keeps its records, and grows, until you run: {'; '.join(commands)}"
-            yield from map(self._remedy_for_dead_letters, sorted(self.dead_letter_topics))
+    def notes_on_lifted_ttls(self) -> Iterator[str]:
         if count := self._counts["overdue"]:
             yield f"{self._name} gets {counted(count, 'message')} without the ttl"
-
-    def _remedy_for_dead_letters(self, topic: str) -> str:
-        # With a value of its own, the topic would no longer follow its queue's.
-        command = f"odradek config delete topic:{topic} {' '.join(sorted(self.exceeded))}"
-        return (
-            f"unless you have set its limits yourself, {topic} grows too."
-            f" To let its old dead letters expire, run this after that: {command}"
-        )
 
 
 def expiries_of(
@@ -169,12 +149,9 @@ def expiries_of(
         )
         for name, own in settings.items()
     }
-    queues = {name: own for name, own in group_settings(plan.snapshot).items() if is_queue(own)}
+    queues = {name for name, own in group_settings(plan.snapshot).items() if is_queue(own)}
     for group in plan.groups:
-        dead_letters = queues.get(group.group_id, {}).get(DEAD_LETTER_TOPIC, "").strip()
         for one in group.partitions:
-            if dead_letters:
-                found[one.topic].dead_letter_topics.add(dead_letters)
             found[one.topic].add_reader(
                 group.group_id,
                 one.partition,

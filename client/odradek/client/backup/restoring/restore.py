@@ -24,6 +24,7 @@ from odradek.client.backup.restoring.commits import drop_partial_commits, moves_
 from odradek.client.backup.restoring.damage import BackupDamage
 from odradek.client.backup.restoring.expiry import TopicExpiry, expiries_of
 from odradek.client.backup.restoring.groups import RestoredGroups
+from odradek.client.backup.restoring.lifted_limits import notes_on_lifted_limits
 from odradek.client.backup.restoring.plan import PartitionPlan, RestorePlan
 from odradek.client.backup.restoring.schemas import RestoredSchemas
 from odradek.client.backup.restoring.selection import TopicSelection
@@ -183,7 +184,7 @@ class Restore:
         self._host_count = 0
         self._has_old_nodes = False
         self._expiries: dict[str, TopicExpiry] = {}
-        self._lifted: dict[str, dict[str, str]] = {}  # by topic, the limits that `keep_expired` has removed
+        self._lifted: dict[str, set[str]] = {}  # by topic, the limits that `keep_expired` has removed
         self.brings_commits = True
         self.schemas: RestoredSchemas | None = None
         self.notes: list[str] = []
@@ -257,9 +258,11 @@ class Restore:
     def keep_expired(self) -> list[str]:
         """Lift the limits and the ttls by which records would go, and return what that changes."""
         self.plan.keeps_overdue = True
-        self._lifted = {name: dict.fromkeys(one.exceeded, "-1") for name, one in self._expiries.items()}
-        of_topics = [line for one in self._expiries.values() for line in one.remedies()]
-        return of_topics + self.aws.keep_expired()
+        settings = {one.name: self._settings(one) for one in self.plan.topics}
+        self._lifted = {name: one.exceeded for name, one in self._expiries.items() if one.exceeded}
+        on_limits = notes_on_lifted_limits(self.plan, self._target, settings, self._lifted)
+        on_ttls = [line for one in self._expiries.values() for line in one.notes_on_lifted_ttls()]
+        return [*on_limits, *on_ttls, *self.aws.keep_expired()]
 
     def _restore_id(self, snapshot: pb.ClusterSnapshot) -> RestoreId | None:
         """Return the id that an interrupted run has given to its topics, without their losses.
@@ -444,7 +447,8 @@ class Restore:
         settings = restored_settings(self._source, topic, self._target)
         if topic.name == SCHEMAS_TOPIC:
             return settings
-        settings |= {**self._options.settings, **self._lifted.get(topic.name, {})}
+        settings |= self._options.settings
+        settings |= dict.fromkeys(self._lifted.get(topic.name, ()), "-1")
         policy = settings.get("cleanup.policy", self._target.topic_defaults["cleanup.policy"])
         may_have_queue = "compact" not in policy and not is_tiered(settings)
         if may_have_queue and any(one.topic == topic.name for one in self._awaited):

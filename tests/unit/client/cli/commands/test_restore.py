@@ -340,22 +340,56 @@ def test_unread_records_that_would_expire_are_named_and_can_be_kept(broker, admi
     assert [admin.get_topic(one).configs["retention.ms"] for one in ("t", "unasked")] == ["-1", "604800000"]
 
 
-@ci
-@pytest.mark.parametrize("deleted", ["q", "q dlq.q"])
-def test_the_commands_that_end_the_keeping_let_dead_letters_expire_again(broker, admin, run, deleted):
-    def retention_ms():
-        return admin.get_topic("dlq.q").configs.get("retention.ms")
+def own_retention_days(admin, topic):
+    retention_ms = admin.get_topic(topic).configs.get("retention.ms")
+    return retention_ms and int(retention_ms) // DAY_MS
 
-    run("queue create q", "config set topic:q odradek.queue.keep.unfinished=false")
-    put(broker, "q", b"waiting")
-    run("save", f"topic delete {deleted}")
-    broker.advance_clock(8 * 86_400)
-    said = run("restore --topic q --keep-expired")
-    wait_until(lambda: retention_ms() == "-1", 20, "the lifted limit")
-    run(*re.findall(r"odradek (config [^;\n]+)", said))
-    assert retention_ms() is None
-    run("config set topic:q retention.ms=30d")
-    wait_until(lambda: retention_ms() == str(30 * DAY_MS), 20, "the inherited limit")
+
+def keep_expired_of_billing(broker, run, deleted="billing dlq.billing", meanwhile=()):
+    """Restores the queue `billing` after 40 days, with a message and a dead letter. Returns the printed commands."""
+    put(broker, "billing", b"rejected")
+    with broker.queue_consumer("billing") as worker:
+        worker.reject(worker.receive(20_000))
+    put(broker, "billing", b"waiting")
+    run("save", f"topic delete {deleted}", *meanwhile)
+    broker.advance_clock(40 * 86_400)
+    return re.findall(r"odradek (config [^;\n]+)", run("restore --topic billing --keep-expired"))
+
+
+@ci
+@pytest.mark.parametrize("deleted", ["billing", "billing dlq.billing"])
+@pytest.mark.parametrize("days", [None, 1, 30])
+def test_after_the_keeping_a_dead_letter_topic_follows_its_queue_as_before(broker, admin, run, deleted, days):
+    def wait_for_days(expected):
+        wait_until(lambda: own_retention_days(admin, "dlq.billing") == expected, 20, f"{expected} days")
+
+    run("topic create billing" + (f" -c retention.ms={days}d" if days else ""), "queue create billing")
+    commands = keep_expired_of_billing(broker, run, deleted)
+    wait_for_days(-1)
+    run(*commands)
+    assert [own_retention_days(admin, one) for one in ("billing", "dlq.billing")] == [days, days]
+    run("config set topic:billing retention.ms=200d")
+    wait_for_days(200)
+
+
+@ci
+@pytest.mark.parametrize("deleted", ["billing", "billing dlq.billing"])
+@pytest.mark.parametrize("days", [10, 90])
+def test_after_the_keeping_a_dead_letter_topic_has_its_own_retention(broker, admin, run, deleted, days):
+    run("queue create billing", f"config set topic:dlq.billing retention.ms={days}d")
+    assert keep_expired_of_billing(broker, run, deleted) == [
+        "config delete topic:billing retention.ms",
+        f"config set topic:dlq.billing retention.ms={days * DAY_MS}",
+    ]
+
+
+@ci
+@pytest.mark.parametrize(("name", "named"), [("dlq.other", ["dlq.other"]), ("dlq.$(missing)", [])])
+def test_the_keeping_names_the_dead_letter_topic_that_the_queue_has_now(broker, run, name, named):
+    run("queue create billing", "queue create other")
+    change = f"config set group:billing errors.deadletterqueue.topic.name={name}"
+    commands = keep_expired_of_billing(broker, run, "billing", meanwhile=[change])
+    assert commands == [f"config delete topic:{one} retention.ms" for one in ("billing", *named)]
 
 
 @ci
