@@ -47,6 +47,7 @@ def get(client, queue, no_ack=True):
     return client.call(1, "Basic.Get", queue=queue, no_ack=no_ack)
 
 
+@pytest.mark.ci
 def test_after_kill_9_unacknowledged_messages_come_at_once_in_order_and_marked(node):
     with connect(HOST, node.amqp_port, (1, 2)) as client:
         client.call(1, "Queue.Declare", queue="work")

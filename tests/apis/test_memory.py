@@ -40,6 +40,7 @@ async def test_a_reader_at_the_end_of_a_log(
     assert left[0] < SIZE
 
 
+@pytest.mark.ci
 async def test_a_stream_at_the_end_of_a_log(
     open_wire: Callable[..., GrpcWire], apis: dict[str, Api], new_topic: NewTopic
 ) -> None:

@@ -208,6 +208,7 @@ async def check_moves_of_hidden_topics(cluster, key):
         assert shown == [(2, ["t"]), (2, ["t"])] and "secret" not in str(answer)
 
 
+@pytest.mark.ci
 async def test_groups_are_described_through_a_broker_without_hidden_topics():
     async with running(SECURED) as cluster:
         await check_lag_in_time(cluster, cluster.key_at(2))

@@ -41,6 +41,7 @@ async def partition_counts(cluster, number):
     return len(topic.partitions), int(described.configs[0].value)
 
 
+@pytest.mark.ci
 async def test_a_reader_goes_on_at_the_next_coordinator():
     async with Cluster(BOTH, BOTH, BOTH) as cluster:
         first = cluster.members[number := await with_topic(cluster, {})]

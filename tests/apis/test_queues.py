@@ -63,6 +63,7 @@ async def test_a_credit_of_1_gets_each_leaders_messages_at_once_and_in_turn(clus
     assert {one.deliveries for one in worker.got} == {1} and await worker.close() is None
 
 
+@pytest.mark.ci
 async def test_the_controller_keeps_a_config_from_a_default_and_drops_it_with_its_queue(cluster):
     queue, member = await queue_on(cluster, "brief", [4]), cluster.members[4]
     asked = IncrementalAlterConfigsRequest()

@@ -54,6 +54,7 @@ async def only_a_fenced_broker(monkeypatch):
         yield cluster, address, admin
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("topic", ["t", None])
 async def test_a_broker_lists_itself_while_every_broker_stays_fenced(monkeypatch, topic):
     async with only_a_fenced_broker(monkeypatch) as (_, _, admin):
@@ -67,6 +68,7 @@ async def test_the_groups_of_a_fenced_broker_do_not_pass_for_all_groups(monkeypa
         assert [one.name() for one in listed.errors] == ["COORDINATOR_LOAD_IN_PROGRESS"]
 
 
+@pytest.mark.ci
 async def test_a_request_for_the_brokers_waits_until_any_is_unfenced_or_its_client_leaves(monkeypatch):
     async with only_a_fenced_broker(monkeypatch) as (cluster, _, _):
 
@@ -84,6 +86,7 @@ async def test_a_request_for_the_brokers_waits_until_any_is_unfenced_or_its_clie
         assert [one.node_id for one in (await waiting).brokers] == [3]
 
 
+@pytest.mark.ci
 async def test_a_migration_does_not_take_a_fenced_broker_for_the_whole_source(monkeypatch):
     async with only_a_fenced_broker(monkeypatch) as (_, address, _):
         source = KafkaSource([split_address(address)], SourceDialer({}), 0)

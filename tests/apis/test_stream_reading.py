@@ -251,6 +251,7 @@ async def test_nothing_comes_of_a_paused_partition(
 # -- topics that come, grow and go
 
 
+@pytest.mark.ci
 async def test_a_pattern_finds_topics_that_come_later(
     apis: dict[str, Api], new_name: NewName, open_wire: OpenWire
 ) -> None:

@@ -71,6 +71,7 @@ FIRST_REQUESTS: list[tuple[str, pb.ConsumeRequest, str, str]] = [
 ]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("request_", "status", "reason"),
     [one[1:] for one in FIRST_REQUESTS],
@@ -116,6 +117,7 @@ LATER_REQUESTS: list[tuple[str, pb.ConsumeRequest, str, str]] = [
 ]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("request_", "status", "reason"),
     [one[1:] for one in LATER_REQUESTS],
@@ -135,6 +137,7 @@ async def test_later_requests_that_cannot_be(
     assert ended is not None and (ended.status, ended.reason) == (status, reason)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("offset", [INT64_MAX, -1, -(1 << 63)])
 async def test_acknowledgements_that_cannot_be(
     offset: int,

@@ -153,6 +153,7 @@ async def test_a_deadline_on_a_stream(
 # -- a place in the group
 
 
+@pytest.mark.ci
 async def test_revoking_waits_for_what_is_under_way(
     kafka: Api, new_topic: NewTopic, new_name: NewName, open_wire: OpenWire
 ) -> None:

@@ -106,6 +106,7 @@ async def test_repeated_calls_write_once_and_an_abort_hides_records_and_offsets(
     assert await kafka.committed(group) == {(topic, 0): (1, "")}
 
 
+@pytest.mark.ci
 async def test_a_repeated_publish_without_keys_finds_the_same_partitions(call, new_topic, new_name):
     topic, transaction, used = await new_topic(8), await begin(call, new_name()), set()
     for _ in range(8):

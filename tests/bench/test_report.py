@@ -148,6 +148,7 @@ def test_only_a_run_for_the_page_needs_pgo(monkeypatch):
         run.arguments("queues", [])
 
 
+@pytest.mark.ci
 def test_another_checkout_needs_the_same_python_and_has_rivals_only_on_request(tmp_path, monkeypatch, capsys):
     (programs := tmp_path / ".venv/bin").mkdir(parents=True)
     (programs / "odradek").touch()

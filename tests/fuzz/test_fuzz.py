@@ -41,6 +41,7 @@ def test_seeds_and_their_mutations_find_nothing(tmp_path, target):
     assert int(re.search(r"(\d+) frames", done.stdout)[1]) > runs
 
 
+@pytest.mark.ci
 @pytest.mark.skipif(not find_spec("atheris"), reason="atheris has no wheel for this platform")
 def test_atheris_sees_the_generated_decoders(tmp_path):
     """Nothing else is instrumented here, because it is imported before. libFuzzer fails without any coverage."""

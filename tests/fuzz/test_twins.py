@@ -38,6 +38,7 @@ def test_the_c_part_is_loaded():
     assert native.COMPILED or os.environ.get("ODRADEK_PURE_PYTHON") == "1", native.WHY_NOT_COMPILED
 
 
+@pytest.mark.ci
 @needs_compiler
 def test_c_does_what_its_twins_do(tmp_path):
     assert fuzz(tmp_path) == 0

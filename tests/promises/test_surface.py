@@ -7,6 +7,7 @@ from tests.promises.python_surface import describe
 from odradek.common.version import VERSION
 
 
+@pytest.mark.ci
 def test_the_surface_of_every_release_is_still_there(tmp_path):
     recorded = surface.read(surface.FOLDER.glob("*.txt"))
     assert (surface.FOLDER / f"{VERSION}.txt").exists(), "run: python -m tests.promises.record"

@@ -150,6 +150,7 @@ async def continue_copy(random):
     check(log, *await continued(location, log, copied))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seeds", SEEDS)
 @pytest.mark.parametrize("scenario", [restore_damaged, continue_copy, continue_interrupted_copy])
 async def test_the_log_lacks_exactly_the_listed_records(scenario, seeds):

@@ -22,6 +22,7 @@ def held_shares(members, factor):
     return shares
 
 
+@pytest.mark.ci
 def test_the_lists_of_any_ring_keep_the_rules_and_are_as_even_as_the_rules_allow():
     for seed in range(60):
         random = Random(seed)
@@ -59,6 +60,7 @@ def test_a_broker_has_two_followers_and_each_takes_over_half(racks):
     assert max(successors.values()) - min(successors.values()) <= 2
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seeds", [range(4), pytest.param(range(4, 60), marks=pytest.mark.ci)], ids=str)
 def test_every_broker_gets_its_share_in_any_cluster(seeds):
     for seed in seeds:
@@ -85,6 +87,7 @@ def test_racks_of_unequal_size_are_even_with_few_followers():
     assert max(map(len, followers(cluster.placements).values())) <= 4
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("count", [5, 10])
 def test_many_topics_of_one_size_do_not_favour_the_same_leaders(count):
     cluster = PlacedCluster(shaped(5, 4, 4))
@@ -93,6 +96,7 @@ def test_many_topics_of_one_size_do_not_favour_the_same_leaders(count):
     assert is_within_a_tenth(cluster.of_brokers(cluster.load.preferred))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("count", [2, 3, 6, 8, 12])
 def test_every_host_leads_its_share_of_a_small_topic(count):
     cluster = PlacedCluster(shaped([8, 8, 8]))
@@ -104,6 +108,7 @@ def test_every_host_leads_its_share_of_a_small_topic(count):
     assert {len(some) for some in followers(cluster.placements).values()} == {2}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("racks", [[4, 4, 4], [10, 10, 10], [[2, 2]] * 3], ids=str)
 @pytest.mark.parametrize("count", [2, 3, 6, 12])
 def test_every_rack_leads_its_share_of_a_small_topic(racks, count):

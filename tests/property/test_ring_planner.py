@@ -66,6 +66,7 @@ def copies(plan):
     return sum(len(set(new) - set(one.holders)) for one, new in plan.items())
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seeds", [range(10), pytest.param(range(10, 150), marks=pytest.mark.ci)], ids=str)
 def test_the_ring_costs_no_balance_and_a_second_rebalance_moves_nothing(seeds):
     for seed in seeds:
@@ -115,6 +116,7 @@ def test_an_added_broker_gets_the_least_copies_that_keep_the_ring():
     assert 36 < copies(plan) <= 36 + 2 * 12
 
 
+@pytest.mark.ci
 def test_a_small_gain_is_not_worth_a_large_copy_unless_the_topics_are_named():
     members = shaped(4, 4, 4)
     cluster = PlacedCluster(members)
@@ -147,6 +149,7 @@ def test_partitions_without_followers_even_out_the_rest():
     assert count_followers(lists(applied(partitions, rebalance(states(members), partitions)))) == 2
 
 
+@pytest.mark.ci
 def test_a_decommission_adds_few_followers_and_a_rebalance_closes_the_ring():
     members = shaped(30)
     partitions = in_ring(members, 900)

@@ -118,6 +118,7 @@ def test_what_a_waiting_stream_has_not_read_counts_against_the_memory_limit(stag
     assert node.memory.used_bytes == 0
 
 
+@pytest.mark.ci
 def test_a_frozen_node_gets_no_further_requests(stage):
     stage.create("frozen", replicas=[2])
     results(stage, [ask(stage, produce(stage, "frozen", b"before"))])

@@ -38,6 +38,7 @@ def test_a_new_cluster_may_lose_a_node_as_soon_as_all_are_ready(seed: int) -> No
     world.scheduler.end()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "lose", [cluster.Node.kill, pytest.param(cluster.Node.cut_power, marks=pytest.mark.ci)]
 )

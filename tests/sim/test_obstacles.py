@@ -55,6 +55,7 @@ def break_directory(node: Node) -> None:
     opened.log.log_dir.fail(DiskError(opened.log.log_dir.path, "the device is gone"))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("spoil", "within_s"),
     [

@@ -101,6 +101,7 @@ def list_offset(stage, timestamp):
     )
 
 
+@pytest.mark.ci
 def test_a_new_kafka_client_gets_no_outdated_end_and_another_node_as_controller(stage):
     cut_off(stage)
     until_out(stage)
@@ -110,6 +111,7 @@ def test_a_new_kafka_client_gets_no_outdated_end_and_another_node_as_controller(
     assert stage.ask("METADATA", 12, topics=[], connection="reader").controller_id == 2
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("session_epoch", [-1, 0])
 def test_a_fetch_at_an_outdated_end_waits_for_its_error(stage, session_epoch):
     """Java's consumer repeats it at once."""
@@ -130,6 +132,7 @@ def test_a_node_whose_controllers_have_ended_tells_the_end(stage):
     assert stage.ask("METADATA", 12, topics=[], connection="reader").controller_id == 1
 
 
+@pytest.mark.ci
 def test_a_kafka_client_is_disconnected_again_and_again_and_reads_in_between(stage):
     idle = connect(stage, "idle")
     batch = build_batch([Record(0, stage.now_ms(), None, b"v", ())])

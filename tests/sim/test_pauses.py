@@ -88,6 +88,7 @@ def test_pauses_of_five_seconds_replace_only_the_active_controller(start, contro
     assert terms(world) == [before[0] + 1, *before[1:]] and orders(world) == partition
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seconds", [long(2.2), 6.3, long(60)])
 def test_a_pause_of_all_nodes_changes_nothing(start, seconds):
     world = start(settings={"replica.lag.time.max.ms": "3000"})
@@ -218,6 +219,7 @@ def fenced(world):
     return [one.broker_id for one in controller(world).broker._node.image.brokers.values() if one.fenced]
 
 
+@pytest.mark.ci
 def test_a_paused_process_is_reachable_and_a_vanished_machine_is_not(start):
     world = start()
     active = controller(world)

@@ -27,6 +27,7 @@ def check_only_the_retry_is_confirmed(stage, user="ANONYMOUS"):
         publish(stage, b"Tuesday", user)
 
 
+@pytest.mark.ci
 def test_a_leader_elsewhere_and_its_successor_tell_a_retry_from_another_record():
     with Stage(brokers=2) as stage:
         stage.create("t", {"min.insync.replicas": 1}, replicas=(2, 1))
@@ -97,6 +98,7 @@ def test_a_kafka_client_gets_no_field_of_ours_with_a_duplicate():
         assert (repeated.base_offset, repeated.is_duplicate) == (0, False)
 
 
+@pytest.mark.ci
 def test_records_without_a_key_avoid_a_partition_without_a_leader():
     with Stage(brokers=2) as stage:
         clients = Clients(stage)

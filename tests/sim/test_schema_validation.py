@@ -261,6 +261,7 @@ def test_a_large_batch_is_checked_in_steps_and_alone_in_its_partition(stage, top
     assert len(steps) >= 10 and set(steps) == {1}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_alias", [True, False], ids=["alias", "declared queue"])
 def test_an_invalid_dead_letter_of_amqp_stays_in_its_queue_and_says_why(stage, topic, is_alias):
     client = StagedClient(stage)

@@ -30,6 +30,7 @@ async def server() -> AsyncIterator[str]:
         yield broker.grpc_servers
 
 
+@pytest.mark.ci
 async def test_two_writers_do_not_overdraw_and_a_snapshot_restores_the_result(server: str) -> None:
     def withdraw(balance: int) -> list[Event]:
         return [Event("withdrawn", -30)] if balance >= 30 else []

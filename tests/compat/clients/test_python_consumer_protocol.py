@@ -64,6 +64,7 @@ async def member(broker, handle, **settings):
         consumer.stop()
 
 
+@pytest.mark.ci
 async def test_a_slow_member_holds_up_only_the_partitions_that_it_gives_up(broker):
     handled, revoked, counts = [], [], Counter()
 
@@ -88,6 +89,7 @@ async def test_a_slow_member_holds_up_only_the_partitions_that_it_gives_up(broke
     assert set(Counter(one.value for one in handled).values()) == {1}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("runs_it", ["node", pytest.param("program", marks=pytest.mark.ci)])
 async def test_exactly_once_while_members_come_and_go(broker, runs_it):
     failed = []
@@ -221,6 +223,7 @@ async def test_the_synchronous_consumer_commits_in_its_callback(broker):
     assert set(Counter(values).values()) == {1}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "settings", [MEMBER, CLASSIC, {"topics": ["t"]}, {"partitions": {("t", 0): 1}, "group_id": "g"}]
 )

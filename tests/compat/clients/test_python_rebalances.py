@@ -51,6 +51,7 @@ async def test_a_worker_finishes_its_first_record_and_leaves_the_rest(broker):
     assert handled == [(0, "b"), (1, "a"), (2, "a")]
 
 
+@pytest.mark.ci
 async def test_a_retry_that_is_not_due_does_not_hold_up_a_new_worker(broker):
     retry = RetryPolicy(first_delay_ms=3_600_000, max_delay_ms=3_600_000)
     first, second = (

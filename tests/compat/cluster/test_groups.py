@@ -51,6 +51,7 @@ def committed(client: Consumer, topic: str, partitions: Sequence[int] = range(PA
     return wait_until(ask, 20, "committed offsets")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "protocol", [pytest.param(classic(), marks=pytest.mark.ci), NEW], ids=["classic", "consumer"]
 )

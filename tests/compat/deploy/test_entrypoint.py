@@ -47,6 +47,7 @@ def test_without_anything_it_is_a_node_for_the_host(tmp_path: Path) -> None:
     ]
 
 
+@pytest.mark.ci
 def test_the_script_opens_amqp_only_for_a_node_without_settings(tmp_path: Path) -> None:
     of_image = dict(re.findall(r"(KAFKA_\w+)=(\S+)", (ROOT / "deploy" / "Dockerfile").read_text()))
     assert "KAFKA_ODRADEK_AMQP_LISTENER=0.0.0.0:5672" in told(tmp_path, **of_image)
@@ -78,6 +79,7 @@ def test_options_add_to_the_mounted_settings_and_the_volume(tmp_path: Path, opti
     ]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("options", "defaults"),
     [
@@ -97,6 +99,7 @@ def test_no_default_contradicts_an_option(tmp_path: Path, options: str, defaults
     assert [line.partition("=")[0] for line in variables] == [f"KAFKA_{name}" for name in defaults.split()]
 
 
+@pytest.mark.ci
 def test_a_file_among_the_options_replaces_the_mounted_one(tmp_path: Path) -> None:
     (tmp_path / "server.properties").write_text("log.dirs=/data\n")
     (tmp_path / "own").write_text("listeners=PLAINTEXT://:1\n")

@@ -64,6 +64,7 @@ def test_librdkafka_reads_the_same_after_a_kill(compacted):
     assert read_table(compacted, TOPIC) == WANTED
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("topic", "limit"),
     [

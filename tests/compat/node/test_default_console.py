@@ -47,6 +47,7 @@ def imported(output):
     return [name for name in LAZY if re.search(rf"^import time:.*\| +{re.escape(name)}\b", output(), re.M)]
 
 
+@pytest.mark.ci
 def test_the_console_is_loaded_at_its_first_request(tmp_path):
     with started(tmp_path, "--listen", f"{HOST}:0") as (url, output):
         assert imported(output) == []

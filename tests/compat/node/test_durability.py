@@ -53,6 +53,7 @@ def test_kill_under_load_loses_nothing_acknowledged(own_node: Server) -> None:
     assert not lost, f"{len(lost)} of {len(load.acknowledged)} acknowledged records lost: {min(lost.items())}"
 
 
+@pytest.mark.ci
 def test_idempotent_producer_over_kills_writes_each_record_once_and_in_order(own_node: Server) -> None:
     topic = create_topic(own_node, PARTITIONS)
     load = Load(own_node, topic, enable_idempotence=True, message_timeout_ms=60_000)
@@ -168,6 +169,7 @@ def test_a_torn_tail_is_cut_back_to_the_last_whole_batch(own_node: Server) -> No
         assert confluent.send(own_node, topic, [b"next"]) == [kept], topic
 
 
+@pytest.mark.ci
 @pytest.mark.skipif(on_kafka(), reason="the command line is Odradek's")
 def test_a_second_process_on_the_folder_is_refused(node: Server) -> None:
     command = node.flavour.command(node.folder, 0, {})

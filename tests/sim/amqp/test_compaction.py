@@ -100,6 +100,7 @@ def test_tasks_for_next_month_hold_only_themselves_and_come_when_they_are_due():
         assert counts(stage) == {}
 
 
+@pytest.mark.ci
 def test_a_task_at_the_end_of_a_large_segment_does_not_hold_its_start(monkeypatch):
     limit_segments(monkeypatch, 1 << 30)
     with staged() as (stage, client):
@@ -111,6 +112,7 @@ def test_a_task_at_the_end_of_a_large_segment_does_not_hold_its_start(monkeypatc
         assert stored_values(stage.node, TOPIC) == [b"task"]
 
 
+@pytest.mark.ci
 def test_a_hung_consumer_a_starved_priority_and_a_waiting_dead_letter_hold_only_themselves():
     arguments = {"x-max-priority": 3, "x-dead-letter-exchange": "amq.fanout"}
     arguments |= {"x-dead-letter-strategy": "at-least-once", "x-overflow": "reject-publish"}

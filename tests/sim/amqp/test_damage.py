@@ -52,6 +52,7 @@ def test_a_damaged_message_stays_in_its_queue_and_holds_up_no_other(stage, repai
     assert bodies_of(client) == [b"first", b"last", b"good"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("position", "value"), [(22, CONTROL), (60, 0)], ids=["control bit", "record count"])
 def test_a_batch_that_damage_makes_look_like_a_marker_is_not_finished(stage, monkeypatch, position, value):
     client = client_of_a_queue(stage, ["first"], ["good"], ["last"])
@@ -83,6 +84,7 @@ def test_answers_with_only_damaged_messages_cancel_no_consumer_and_are_logged_on
     assert caplog.text.count("wrong checksum") == 1
 
 
+@pytest.mark.ci
 def test_a_damaged_message_does_not_use_up_its_delivery_limit(stage, repair):
     arguments = {"x-queue-type": "quorum", "x-delivery-limit": 1}
     client = client_of_a_queue(stage, ["first"], ["good"], arguments=arguments)
@@ -105,6 +107,7 @@ def test_a_get_passes_a_damaged_message(stage, repair):
     assert client.get("work", no_ack=True).body == b"good"
 
 
+@pytest.mark.ci
 def test_a_new_leader_delivers_the_message_that_was_damaged(repair):
     with three_nodes() as stage:
         client = client_of_a_queue(stage, ["good"], ["last"])

@@ -33,6 +33,7 @@ def reject_each(stage, client, deliveries, pause_s=0.0):
     at_once(stage, client, lambda raw: [raw.reject(one) for one in deliveries], pause_s)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("count", [450, pytest.param(20_000, marks=pytest.mark.long)])
 def test_one_nack_of_many_messages(stage, count):
     client = StagedClient(stage)
@@ -79,6 +80,7 @@ def test_a_consumer_that_ends_at_the_delivery_limit(stage, end):
     assert inbox.wait_for(249) == numbers_of(held)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("count", "size"),
     [
@@ -148,6 +150,7 @@ def test_retries_behind_a_delay_queue(stage):
     assert numbers_of(worker.deliveries) == 2 * list(range(250))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("count", [120, pytest.param(20_000, marks=pytest.mark.long)])
 def test_equal_delays_of_an_exchange(stage, count):
     client = StagedClient(stage)

@@ -60,6 +60,7 @@ def test_nodes_that_start_apart_share_the_queues_and_restarts_keep_later_changes
     stage.__exit__()
 
 
+@pytest.mark.ci
 def test_a_kafka_client_gets_no_metadata_before_the_load(tmp_path, monkeypatch):
     async def wait_a_second(node):
         await at_start.asyncio.sleep(1)
@@ -113,6 +114,7 @@ def test_a_restart_does_not_bring_back_a_deleted_policy(tmp_path):
         assert outcomes(definitions.load({"policies": [policy_with(1)]})) == ["create"]
 
 
+@pytest.mark.ci
 def test_a_restart_applies_an_edit_of_the_file_once(tmp_path):
     def file_with(number):
         return {"policies": [policy_with(number)], "native_queues": [{"name": "mails", "max_length": number}]}
@@ -159,6 +161,7 @@ def test_which_files_stop_a_start(tmp_path, is_in_use, file):
             definitions.run(start.load(definitions.node))
 
 
+@pytest.mark.ci
 def test_a_harmful_tie_is_refused_but_stops_no_restart(tmp_path, caplog):
     dead_lettering = {"name": "dlx", "pattern": "^later$", "definition": {"dead-letter-exchange": "dead"}}
     ha = {"name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}

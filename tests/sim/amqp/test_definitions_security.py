@@ -179,6 +179,7 @@ def test_losing_the_default_exchange_ends_replies_and_the_way_to_queues(teams, r
     assert acls_of(root, "bob", v) == {"WRITE shop.x"}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("held", "read", "outcome"),
     [

@@ -145,6 +145,7 @@ def test_replies_for_a_node_that_does_not_answer_are_confirmed_at_once_and_dropp
     stage.until(lambda: not connection.held_bytes)
 
 
+@pytest.mark.ci
 def test_a_consumer_needs_no_permission_and_a_reply_needs_write_on_the_prefix():
     with secured_stage() as stage:
         teams = Teams(stage, "rpc")

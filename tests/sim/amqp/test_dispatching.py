@@ -62,6 +62,7 @@ def fetches(monkeypatch):
     return seen
 
 
+@pytest.mark.ci
 def test_a_burst_is_dispatched_to_sleeping_consumers_too(stage):
     queue = Consumed(stage, [1, 2, 3])
     queue.publish(range(90))
@@ -110,6 +111,7 @@ def keep_busy(stage, queue, bursts, size):
     publisher.close()
 
 
+@pytest.mark.ci
 def test_quick_consumers_take_whole_bursts_and_share_them_again_later(stage, fetches, monkeypatch):
     monkeypatch.setattr(stage.cluster.network.weather, "delay_max_us", 100)
     queue = Consumed(stage, [])

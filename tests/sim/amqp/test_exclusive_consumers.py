@@ -89,6 +89,7 @@ def test_a_second_one_on_the_same_connection_is_refused(stage):
         client.consume(queue, exclusive=True)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("exclusive", [(True, False, False), (False, False, True)])
 def test_either_the_exclusive_one_or_the_plain_ones_run(stage, exclusive):
     admitted = winners(stage, new_queue(stage), stage.cluster.brokers, exclusive)

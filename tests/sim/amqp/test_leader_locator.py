@@ -73,6 +73,7 @@ def host_of_three_and_another(*, is_controller=False):
     return stage
 
 
+@pytest.mark.ci
 def test_the_processes_of_the_declaring_host_share_its_queues():
     with host_of_three_and_another() as stage:
         assert leaders_of(stage, "a") == {1: 1}
@@ -89,6 +90,7 @@ def test_the_processes_of_the_declaring_host_share_its_queues():
         assert leaders_of(stage, "pq") == {3: 2}
 
 
+@pytest.mark.ci
 def test_the_first_process_of_a_large_host_leads_a_queue_only_if_no_other_can(monkeypatch):
     monkeypatch.setattr(amqp_topology, "LARGE_HOST_PROCESSES", 3)
     with host_of_three_and_another(is_controller=True) as stage:
@@ -99,6 +101,7 @@ def test_the_first_process_of_a_large_host_leads_a_queue_only_if_no_other_can(mo
         assert leaders_of(stage, "j") == {1: 1}
 
 
+@pytest.mark.ci
 def test_all_processes_of_a_large_host_without_a_controller_lead_queues(monkeypatch):
     monkeypatch.setattr(amqp_topology, "LARGE_HOST_PROCESSES", 3)
     with host_of_three_and_another() as stage:

@@ -30,6 +30,7 @@ def test_the_last_publish_declaration_and_dead_letter_keep_no_old_metadata(stage
     assert queues == {"kept"}
 
 
+@pytest.mark.ci
 def test_a_connection_forgets_its_deleted_exclusive_queues_however_many_queues_others_have(stage):
     client = StagedClient(stage)
     for number in range(4):

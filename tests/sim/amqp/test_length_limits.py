@@ -159,6 +159,7 @@ def test_a_publisher_without_confirms_stays_connected_and_a_commit_fails(stage, 
     assert (closed.value.code, taken(client)) == (406, [0])
 
 
+@pytest.mark.ci
 @OVERFLOWS
 def test_expiry_makes_room(stage, client, overflow):
     client.declare("q", {"x-max-length": 2} | overflow)
@@ -268,6 +269,7 @@ def test_a_dead_letter_that_must_arrive_waits_for_room_and_holds_up_no_other(sta
     assert (dead_letters(stage, client), counts(stage).dead_pending) == ([], 0)
 
 
+@pytest.mark.ci
 def test_dead_letters_exceed_a_limit_before_they_stop_their_queue(stage, client, monkeypatch):
     monkeypatch.setattr(to_exchange, "_WAITING_DIVISOR", 100_000 // 5)
     client.declare("other", {"x-max-length": 1} | REJECT)
@@ -280,6 +282,7 @@ def test_dead_letters_exceed_a_limit_before_they_stop_their_queue(stage, client,
     assert taken(client, "other")[:6] == [0, 1, 2, 3, 4, 5]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("flag", ["auto_delete", "exclusive"])
 def test_a_queue_that_goes_with_its_consumer_takes_no_dead_letter_along(stage, client, flag):
     client.declare("other", {"x-max-length": 2} | REJECT)

@@ -42,6 +42,7 @@ def sends(stage, name, count, **options):
     return results.count("NONE")
 
 
+@pytest.mark.ci
 def test_a_queue_takes_the_batches_that_fit_and_a_larger_one_only_when_it_is_empty(stage, name):
     create(stage, name, max_length=3)
     assert sends(stage, name, 2, keys=[b"k"] * 5) == 1
@@ -148,6 +149,7 @@ def test_an_amqp_alias_nacks_and_dead_letters_wait_for_room(stage, name):
     assert stage.values(name) == [b"alias", b"short"]
 
 
+@pytest.mark.ci
 def test_a_full_queue_of_dead_letters_and_a_redrive_lose_nothing(stage, name):
     create(stage, name, max_length=2)
     create(stage, f"{name}-dead", topic=f"dlq.{name}", max_length=1, dead_letter_topic="")

@@ -99,6 +99,7 @@ def test_the_default_exchange_needs_write_on_each_name_even_without_a_queue(team
         assert teams.publish("bob", "", name) == "ack"
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("binder", ["ann", "root"])
 def test_an_owners_alias_needs_write_on_its_topic(teams, binder):
     teams.grant("ann", "ALL alias", f"WRITE /{teams.vhost}")
@@ -160,6 +161,7 @@ def test_an_owners_way_to_an_alias_counts_beside_a_subscribers(teams):
     assert teams.publish("bob", "events") == 403
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("configs", "refusal"),
     [
@@ -211,6 +213,7 @@ def test_a_subscribers_full_queue_causes_a_nack(teams, overflow):
     assert (teams.take("mail.in"), teams.take("audit")) == ([b"m"], [b"m", b"m"])
 
 
+@pytest.mark.ci
 def test_a_subscribers_queue_counts_the_messages_and_dead_letters_that_it_misses(teams):
     add_retries(teams)
     name = teams.vhost
@@ -424,6 +427,7 @@ def test_a_delay_queue_reaches_only_what_its_declarer_could_write(teams):
     assert teams.take("audit", after_s=5) == [b"m"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("hops", [pytest.param(1, marks=pytest.mark.ci), 2])
 def test_a_dead_letter_reaches_an_alias_only_if_its_publisher_may_write_the_topic(teams, hops):
     teams.root.declare("alias", teams.topic())

@@ -122,6 +122,7 @@ def test_a_quorum_queue_gets_the_default_limit_with_the_dead_letter_exchange(tea
     assert teams.take("dead") == [b"m"]
 
 
+@pytest.mark.ci
 def test_dead_letters_that_wait_outlive_their_policy_and_follow_the_next(teams, policies):
     client = teams.root
     client.declare("jobs", AT_LEAST_ONCE)

@@ -87,6 +87,7 @@ def test_an_author_cannot_write_a_topic_with_the_declarers_permissions(teams, ar
     assert teams.records() == [b"m"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("rule", ["exchange", "queue"])
 def test_dead_letters_need_no_permission_of_the_declarer_on_the_policys_destination(teams, rule):
     teams.stage.configure("BROKER", "", {RULE: rule})

@@ -100,6 +100,7 @@ def test_stalled_queues_hold_up_another_of_their_leader_for_a_moment_and_take_fe
         assert take_all(client, queue) == [b"first", b"second", b"third"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("old", "new"), [(1, 2), (2, 1)], ids=["away", "back"])
 def test_a_batch_is_stored_once_when_its_leader_moves_between_this_node_and_another(stage, old, new):
     queue = f"moving-{old}"
@@ -119,6 +120,7 @@ def test_a_batch_is_stored_once_when_its_leader_moves_between_this_node_and_anot
     assert take_all(client, queue) == [b"first", b"second", b"third"]
 
 
+@pytest.mark.ci
 def test_a_message_and_a_dead_letter_for_one_partition_are_both_stored(stage):
     client = declare(stage, "both", {"both": [2]})
     writer = stage.node.broker._node.queues.writer

@@ -73,6 +73,7 @@ def restart(stage, node):
     stage.start(node)
 
 
+@ci
 @pytest.mark.parametrize(
     "node_id",
     [
@@ -197,6 +198,7 @@ def test_a_crash_right_after_a_burst_flags_all_of_it():
         assert drain(stage, stage.node, "jobs", 100) == bodies(held)
 
 
+@ci
 def test_a_crash_does_not_flag_the_messages_that_are_not_due():
     with listening(Stage()) as stage:
         fill(

@@ -65,6 +65,7 @@ def test_acknowledgements_of_many_queues_share_entries_at_another_node(monkeypat
         assert left_after_a_crash(stage) == []
 
 
+@pytest.mark.ci
 def test_a_bug_in_one_queue_and_a_full_request_hold_up_no_other(monkeypatch):
     monkeypatch.setattr(shard_writer, "REQUEST_SIZE_MAX", 400)
     next_update = SharePartition.next_update

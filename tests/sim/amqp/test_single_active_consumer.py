@@ -140,6 +140,7 @@ def test_the_next_one_gets_the_returned_messages_first(stage, new_queue, places,
     assert queue.active_nodes() == [second.node_id]
 
 
+@pytest.mark.ci
 def test_a_cancelled_one_keeps_its_messages_and_goes_to_the_end_of_the_line(stage, new_queue):
     queue = new_queue()
     first, second, third = (queue.consumer(node, prefetch=2) for node in queue.nodes)
@@ -193,6 +194,7 @@ def test_one_that_was_to_yield_goes_on_if_the_higher_one_leaves(stage, new_queue
     assert bodies(low) == ["ab"]
 
 
+@pytest.mark.ci
 def test_get_and_exclusive_consumers_depend_on_the_type_of_the_queue(stage, new_queue):
     classic = new_queue()
     classic.publish("a")

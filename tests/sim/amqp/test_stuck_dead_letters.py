@@ -46,6 +46,7 @@ def test_a_dead_letter_in_a_cycle_is_dropped_unless_it_must_arrive(stage):
     assert discards == [{}, {"unroutable": 1}]
 
 
+@pytest.mark.ci
 def test_a_dead_letter_in_a_cycle_waits_without_work_and_says_why(stage, monkeypatch):
     fail_into_a_cycle(stage, 1)
     stage.restart()
@@ -61,6 +62,7 @@ def test_a_dead_letter_in_a_cycle_waits_without_work_and_says_why(stage, monkeyp
     assert CYCLE in finding.problem and "odradek queue redrive amqp.wait" in finding.advice
 
 
+@pytest.mark.ci
 def test_an_operator_sees_redrives_and_drops_dead_letters_in_a_cycle(stage):
     fail_into_a_cycle(stage, 5)
     dead = stage.admin("peek_queue", "amqp.wait", "dead")
@@ -78,6 +80,7 @@ def test_an_operator_sees_redrives_and_drops_dead_letters_in_a_cycle(stage):
     assert [int(one.body) for one in holding(stage, "work", 2)[1]] == [1, 3]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_bound_late", [False, True])
 def test_a_dead_letter_skips_the_queue_that_closes_a_cycle_and_is_done_once_another_has_it(
     stage, is_bound_late

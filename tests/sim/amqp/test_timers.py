@@ -138,6 +138,7 @@ def test_messages_expire_behind_a_dead_letter_that_waits_for_a_route(client):
     assert client.receive().body == b"x"
 
 
+@pytest.mark.ci
 def test_a_queue_that_expires_first_writes_its_dead_letters(stage):
     client = StagedClient(stage, pause_s=0)
     client.declare("work")

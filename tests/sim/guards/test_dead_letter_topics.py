@@ -88,6 +88,7 @@ def test_the_default_name_gives_no_access_to_a_topic_that_another_queue_has_chos
     assert stage.admin("describe_queue", "orders").dead_letter_topic == "dlq.orders"
 
 
+@pytest.mark.ci
 def test_the_permissions_of_a_restore_suffice_for_a_topic_that_it_leaves_alone(stage):
     grant(stage, "ALTER CLUSTER", "READ TOPIC dlq.billing")
     choose(stage, "dlq.billing")

@@ -517,6 +517,7 @@ def test_a_refusal_names_sqs_and_gives_no_advice_for_amqp(clients, call):
     target.remove()
 
 
+@pytest.mark.ci
 def test_only_the_guarded_items_of_a_request_fail(clients):
     amqp = AmqpQueue(clients)
     native = NativeQueue(clients)

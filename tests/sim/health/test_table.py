@@ -54,6 +54,7 @@ def test_each_state_has_a_scenario():
     assert BASIC.issubset(SCENARIOS)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "name",
     [pytest.param(name, marks=() if name in BASIC else pytest.mark.ci) for name in SCENARIOS],

@@ -104,6 +104,7 @@ def test_the_size_limit_of_the_cluster_removes_finished_messages_behind_an_unfin
     assert 5 <= len(finished) <= 12
 
 
+@pytest.mark.ci
 def test_a_record_stays_until_every_queue_has_finished_it(stage):
     worker = Worker(stage, "t")
     stage.configure("GROUP", "slow", QUEUE)
@@ -117,6 +118,7 @@ def test_a_record_stays_until_every_queue_has_finished_it(stage):
     assert kept(stage) == [b"delayed"]
 
 
+@pytest.mark.ci
 def test_the_original_of_a_dead_letter_stays_for_a_redrive(stage):
     worker = Worker(stage, "t")
     stage.write("t", b"delayed", headers=delay(1000))

@@ -309,6 +309,7 @@ def test_a_listing_lets_the_stored_lock_of_a_vanished_worker_expire():
         assert ready_of(stage, groups) == [1, 0]
 
 
+@pytest.mark.ci
 def test_an_idle_queue_is_counted_again_only_after_a_change(monkeypatch):
     counted = []
     count = read_only_counting._count_anew
@@ -389,6 +390,7 @@ def test_a_kept_read_only_count_follows_the_settings_of_its_queue():
         assert not counts_of(stage, groups)[0].last_failure_ms
 
 
+@pytest.mark.ci
 def test_a_listing_follows_the_compaction_under_a_group_that_is_no_queue():
     with Stage() as stage:
         queue = OrderedQueue(stage, {ORDERED: "false", "odradek.share.backoff.ms": 3_000_000})

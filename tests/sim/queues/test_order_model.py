@@ -98,6 +98,7 @@ class World:
         self.consumer = Consumer(self.queue)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "seed",
     [

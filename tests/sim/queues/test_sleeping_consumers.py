@@ -123,6 +123,7 @@ def test_consumers_wake_after_the_level_is_raised_and_after_each_fault(monkeypat
         sleepers.worker.close(stage)
 
 
+@pytest.mark.ci
 def test_sleeping_workers_get_their_part_beside_a_busy_one():
     with Stage(brokers=2) as stage:
         run(stage, call(stage.node, create_queue, pb.CreateQueueRequest(queue="native", partition_count=1)))

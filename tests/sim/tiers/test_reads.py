@@ -68,6 +68,7 @@ def test_the_first_offset_does_not_jump_at_a_restart(stage, first):
     assert stage.fetch("t", first - 1)[:3] == ("OFFSET_OUT_OF_RANGE", [], first)
 
 
+@pytest.mark.ci
 def test_a_backlog_is_kept_through_a_reassignment():
     """Aiven's tiered-storage-for-apache-kafka #663."""
     with TieredStage(brokers=2) as stage:
@@ -79,6 +80,7 @@ def test_a_backlog_is_kept_through_a_reassignment():
         assert stage.read_from("t", 3, to=stage.other) == list(range(3, 22))
 
 
+@pytest.mark.ci
 def test_a_follower_sends_a_reader_of_old_records_to_the_leader():
     with TieredStage(brokers=2) as stage:
         stage.create_tiered("t", replicas=(1, 2))
@@ -99,6 +101,7 @@ def test_a_slow_read_outlives_its_fetch(stage):
     assert stage.bucket.requests == {"read": 2}
 
 
+@pytest.mark.ci
 def test_a_hanging_read_delays_no_other_partition(stage):
     stage.create("local")
     stage.write("local")
@@ -167,6 +170,7 @@ def test_the_gaps_of_a_once_compacted_topic_are_passed():
             assert stage.read_from("t", offset) == [one for one in kept if one >= offset]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("first", [0, 4, 7, 31])
 def test_searches_agree_with_those_of_a_topic_without_tiers(stage, first):
     stage.create("twin", SMALL_SEGMENTS | {"retention.ms": -1})
@@ -201,6 +205,7 @@ def test_a_cold_seek_by_time_takes_two_requests(stage):
     assert stage.bucket.requests == {"read": 2}
 
 
+@pytest.mark.ci
 def test_a_consumer_that_goes_on_does_not_wait_for_each_block(stage):
     stage.fill("t", 200)
     stage.bucket.delay_s = 0.1
@@ -277,6 +282,7 @@ def _flipped(data, position):
     return bytes(changed)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "damage",
     [
@@ -298,6 +304,7 @@ def test_readers_stop_at_a_damaged_object_and_uploads_go_on(stage, damage):
     assert stage.read_from("t", 10) == list(range(10, 32))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("remote_bytes_max", "max_bytes"), [(1500, 1 << 20), (1 << 20, 1500)])
 def test_a_full_response_loads_no_further_blocks(monkeypatch, remote_bytes_max, max_bytes):
     """With more partitions than the cache holds, they would evict those that wait for the next Fetch."""
@@ -348,6 +355,7 @@ def test_a_block_that_is_one_batch_above_the_limit_is_not_loaded(stage, monkeypa
     assert stage.fetch("large", 0, bytes_max=1000).offsets == [0]
 
 
+@pytest.mark.ci
 def test_a_session_serves_in_turn_more_partitions_than_it_loads_or_returns(stage, monkeypatch):
     monkeypatch.setattr(fetch, "REMOTE_LOADS_MAX", 2)
     monkeypatch.setattr(fetch, "REMOTE_BYTES_MAX", 100)
@@ -373,6 +381,7 @@ def test_a_session_serves_in_turn_more_partitions_than_it_loads_or_returns(stage
     assert set(served) == set(names)
 
 
+@pytest.mark.ci
 def test_a_new_follower_without_records_resets_no_consumer():
     with TieredStage(brokers=2) as stage:
         stage.create_tiered("t")

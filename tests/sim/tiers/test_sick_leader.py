@@ -26,6 +26,7 @@ def test_consumers_read_and_search_while_the_store_refuses_their_leader(stage):
     assert problem_of(stage) == "the bucket is away"
 
 
+@pytest.mark.ci
 def test_only_the_first_read_waits_for_a_store_that_hangs(stage):
     stage.bucket.hanging = ""
     stage.bucket.troubled = [stage.node]
@@ -37,6 +38,7 @@ def test_only_the_first_read_waits_for_a_store_that_hangs(stage):
     assert "has not answered" in problem_of(stage)
 
 
+@pytest.mark.ci
 def test_a_leader_reads_alone_again_once_it_has_an_answer(stage):
     stage.bucket.is_away = True
     stage.bucket.troubled = [stage.node]
@@ -49,6 +51,7 @@ def test_a_leader_reads_alone_again_once_it_has_an_answer(stage):
     assert stage.bucket.requests == {"read": 2}
 
 
+@pytest.mark.ci
 def test_the_next_broker_is_asked_if_one_hangs_too(stage):
     stage.bucket.hanging = ""
     stage.bucket.troubled = stage.cluster.brokers[:2]
@@ -59,6 +62,7 @@ def test_the_next_broker_is_asked_if_one_hangs_too(stage):
     assert seconds < 1, "the broker that has answered is asked from then on"
 
 
+@pytest.mark.ci
 def test_a_broker_reads_only_within_the_objects_of_its_metadata(stage):
     remote = stage.tier("t").stored.first
     foreign = remote._replace(token=b"stranger")

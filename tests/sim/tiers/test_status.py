@@ -65,6 +65,7 @@ def test_the_size_of_each_tier():
         assert not stage.about_tiers()
 
 
+@pytest.mark.ci
 def test_the_hanging_upload_of_one_partition_shows_while_others_go_on():
     with filled() as stage:
         stage.create_tiered("other")
@@ -101,6 +102,7 @@ def test_neither_a_restart_nor_a_new_leader_hides_a_long_wait():
         assert "An upload has failed: the bucket is away." in finding.problem
 
 
+@pytest.mark.ci
 def test_a_node_that_starts_without_its_store_is_reported_until_it_can_read():
     with filled() as stage:
         stage.bucket.is_away = True
@@ -166,6 +168,7 @@ def test_the_listing_finds_lost_objects_of_another_leader_until_they_are_back_or
         assert not stage.about_tiers()
 
 
+@pytest.mark.ci
 def test_an_object_that_only_the_listing_lacks_is_not_lost():
     listed = []
 
@@ -260,6 +263,7 @@ def test_a_topic_that_frees_no_disk_gets_a_note():
         assert not stage.about_tiers()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_hanging", [False, True])
 def test_lag_has_its_ages_also_while_the_store_hangs(is_hanging):
     with WatchedStage() as stage:

@@ -70,6 +70,7 @@ def test_each_broker_needs_the_same_url(url, cause):
         assert not stage.bucket.objects
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("url", ["", "s3://other"])
 def test_objects_that_stay_in_a_former_store_are_named(url, caplog):
     with TieredStage() as stage:

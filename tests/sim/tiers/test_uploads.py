@@ -59,6 +59,7 @@ def test_an_outage_adds_no_rows(stage):
     assert not stage.tier("t").dropped
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("outage", [{"is_away": True}, {"hanging": ""}], ids=["fails", "hangs"])
 def test_the_whole_retention_holds_during_an_outage(stage, outage):
     """KAFKA-19952."""
@@ -155,6 +156,7 @@ def test_switching_off_deletes_what_is_only_in_the_bucket(stage):
     assert not stage.bucket.objects
 
 
+@pytest.mark.ci
 def test_a_new_leader_goes_on_inside_its_own_segment():
     with TieredStage(brokers=2) as stage:
         stage.configure("BROKER", "1", {"log.roll.ms": 1000})
@@ -172,6 +174,7 @@ def test_a_new_leader_goes_on_inside_its_own_segment():
         assert stage.read_from("t", 0, to=stage.other) == list(range(12))
 
 
+@pytest.mark.ci
 def test_an_unclean_leader_goes_on_where_the_stored_records_end():
     with TieredStage(brokers=2) as stage:
         stage.create_tiered("t", {"unclean.leader.election.enable": "true"}, replicas=(1, 2))
@@ -190,6 +193,7 @@ def test_an_unclean_leader_goes_on_where_the_stored_records_end():
         assert stage.read_from("t", 0) == list(range(23))
 
 
+@pytest.mark.ci
 def test_an_unclean_leader_drops_its_own_records_at_stored_offsets():
     with TieredStage(brokers=2) as stage:
         configs = {"unclean.leader.election.enable": "true", "remote.log.copy.disable": "true"}
@@ -210,6 +214,7 @@ def test_an_unclean_leader_drops_its_own_records_at_stored_offsets():
         assert stage.values("t") == [b"y"] * 10
 
 
+@pytest.mark.ci
 def test_a_starting_node_opens_no_log_before_its_metadata_is_current():
     """It may still hold a topic that was deleted, whose log the start then removes."""
     with TieredStage(brokers=3, has_controller=False) as stage:
@@ -228,6 +233,7 @@ def test_a_starting_node_opens_no_log_before_its_metadata_is_current():
         assert stage.read_from("t", 0) == list(range(22))
 
 
+@pytest.mark.ci
 def test_a_filled_partition_learns_of_an_outage_before_its_turn(stage, monkeypatch):
     """Each attempt takes a minute to fail, and a promotion or a restore would wait for that of every partition."""
     monkeypatch.setattr(uploads, "_WORKERS", 1)

@@ -110,6 +110,7 @@ def no_rounds(monkeypatch):
         monkeypatch.setattr(f"odradek.node.queues.upkeep.{module}.ROUND_MS", 600_000)
 
 
+@pytest.mark.ci
 @pytest.mark.usefixtures("no_rounds")
 @pytest.mark.parametrize("publish", [by_exchange, by_ttl, by_countdown])
 def test_a_delay_follows_the_clock_also_when_that_is_ahead_already(odradek_broker, channel, publish):

@@ -84,6 +84,7 @@ WRONG_MARKS = """
 """
 
 
+@pytest.mark.ci
 def test_tests_that_block_need_no_other_plugin_and_wrong_marks_are_explained(tmp_path):
     folder = written(tmp_path, FIRST + TESTS + WRONG_MARKS)
     done = run_pytest(folder, "--strict-markers", "-W", "error", "--tb=short", plugins=False)

@@ -34,6 +34,7 @@ async def test_everything_is_told_partition_by_partition():
         ]
 
 
+@pytest.mark.ci
 async def test_more_than_one_fetch_holds_and_what_is_deleted_is_not_there():
     async with Broker() as broker:
         await broker.create_topic("orders")

@@ -108,6 +108,7 @@ async def test_the_cluster(admin, address):
     assert not (await admin.get_cluster(address)).nodes
 
 
+@pytest.mark.ci
 async def test_what_must_not_be_made_twice_goes_to_a_node_that_answers(address, deaf):
     for number in range(6):
         # Whichever of the two is asked first.

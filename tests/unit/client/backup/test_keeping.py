@@ -70,6 +70,7 @@ def test_the_last_backup_before_a_loss_stays_for_the_days_to_keep(site, change):
     run(scenario)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("age_s", "configs", "is_kept"),
     [
@@ -101,6 +102,7 @@ def test_a_queue_counts_only_when_it_is_deleted_with_messages(site, change, is_k
     run(scenario)
 
 
+@pytest.mark.ci
 def test_a_program_that_trims_all_the_time_keeps_ten_backups_and_then_one_each_hour(site):
     async def scenario():
         (log,) = site.cluster.create("t")

@@ -29,6 +29,7 @@ def hide(store, hides, count=10**9):
     store.sizes = sizes
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("hidden", ["newest manifest", "all manifests", "one pack", "all records"])
 @pytest.mark.parametrize("command", ["service", "new service", "prune"])
 def test_after_a_short_listing_nothing_is_deleted_and_that_is_said(site, hidden, command):
@@ -126,6 +127,7 @@ def test_the_files_of_a_manifest_that_may_still_arrive_stay(site, arrives):
     run(scenario)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("restarts", [True, False])
 @pytest.mark.parametrize("outcome", ["put back", "given up", "forgotten"])
 def test_when_all_manifests_vanish_their_records_stay_for_a_week(site, outcome, restarts):

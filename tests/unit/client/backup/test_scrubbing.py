@@ -36,6 +36,7 @@ async def assert_all_whole(site):
         await site.content(backup)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("kind", ["pack", "log", "list"])
 @pytest.mark.parametrize("harm", ["changed", "cut off", "deleted"])
 def test_a_file_is_mended_for_all_its_backups(site, noted, kind, harm):
@@ -61,6 +62,7 @@ def test_a_file_is_mended_for_all_its_backups(site, noted, kind, harm):
     run(scenario)
 
 
+@pytest.mark.ci
 def test_what_the_cluster_has_lost_is_reported_until_its_last_backup_is_gone(site, noted):
     async def scenario():
         (log,) = site.cluster.create("t", cleanup_policy="compact")
@@ -98,6 +100,7 @@ def test_a_damaged_manifest_is_reported_and_stops_all_deletions_until_it_is_give
     run(scenario)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_lost_for_good", [False, True])
 def test_a_file_that_only_a_single_backup_needs_is_mended_and_stops_no_thinning(
     site, noted, is_lost_for_good

@@ -141,6 +141,7 @@ def test_the_last_hour_stays_and_one_backup_of_each_hour_and_day_also_after_an_o
     run(scenario)
 
 
+@pytest.mark.ci
 def test_a_reader_finds_the_chunks_of_a_backup_that_was_thinned_out(site):
     async def scenario():
         site.cluster.create("t", 2)

@@ -99,6 +99,7 @@ def test_a_trim_among_them_is_noticed(site):
     run(scenario)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_rolled_back", [False, True])
 def test_after_a_restart_only_changed_records_are_stored_again(site, is_rolled_back):
     async def scenario():

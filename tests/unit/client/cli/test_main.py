@@ -167,6 +167,7 @@ def _child(server, *arguments):
     )  # fmt: skip
 
 
+@pytest.mark.ci
 def test_ctrl_c_is_clean(server):
     with _child(server, "produce", "interrupted", "-v") as child:
         assert child.stdin is not None and child.stdout is not None and child.stderr is not None

@@ -75,6 +75,7 @@ async def behind_one_address(advertised, more=None):
         yield cluster.servers[1].grpc_address, cluster
 
 
+@pytest.mark.ci
 async def test_one_address_is_enough(deaf, caplog):
     async with AsyncExitStack() as stack:
         other = await stack.enter_async_context(Broker())
@@ -163,6 +164,7 @@ async def node():
     await wipeable.broker.stop()
 
 
+@pytest.mark.ci
 async def test_a_producer_does_not_use_its_old_id_in_the_new_cluster(node):
     """The new cluster gives that id to another producer, and would take the batch for a duplicate of that one's."""
     async with Producer(node.address) as producer:

@@ -18,6 +18,7 @@ async def test_a_missing_queue_is_an_error_that_says_what_to_do():
             await anext(consumer)
 
 
+@pytest.mark.ci
 async def test_a_message_that_is_held_at_a_restart_stays_with_its_consumer():
     async with Broker() as broker, broker.producer() as producer:
         await producer.publish(await broker.create_queue("mails"), b"a", b"k", headers=[("h", None)])
@@ -59,6 +60,7 @@ async def test_closing_uses_up_a_delivery_only_of_what_the_program_has_received(
             assert [(await anext(consumer)).delivery_count for _ in range(2)] == [2, 1]
 
 
+@pytest.mark.ci
 async def test_a_settlement_does_not_wait_for_a_node_for_ever(monkeypatch):
     monkeypatch.setattr(queue_consumer, "OUTAGE_S", 0)
     async with Broker() as broker, broker.producer() as producer:

@@ -70,6 +70,7 @@ SERVICES = {
 KINDS = [pytest.param(name, marks=() if name == "queue" else pytest.mark.ci) for name in SERVICES]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_service_of_a_module_runs_in_several_tests(kind):
     seen = []

@@ -97,6 +97,7 @@ async def test_a_list_that_waits_for_room_is_not_sent_if_cancelled_and_close_fai
     assert [type(one) for one in buffered.exception().failed.values()] == [ClosedError] * 3
 
 
+@pytest.mark.ci
 async def test_a_rejected_record_fails_alone_or_aborts_its_transaction():
     values, keys = [b"0", b"1", b"2", b"3", b"4"], [b"k", b"k", b"k", None, b"k"]
     async with Broker() as broker:

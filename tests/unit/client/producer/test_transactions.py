@@ -101,6 +101,7 @@ async def test_a_block_commits_and_an_exception_or_a_cancellation_aborts(broker)
     assert await committed(broker) == [b"a", b"b", b"c"]
 
 
+@pytest.mark.ci
 async def test_a_failed_record_fails_the_commit_although_nobody_waits_for_it(broker):
     async with broker.producer(transactional_id="t") as producer:
         with pytest.raises(RecordTooLargeError):
@@ -163,6 +164,7 @@ async def test_a_timeout_is_told_from_fencing(broker, is_fenced, writes_again):
     assert await committed(broker) == ([] if is_fenced else [b"next"])
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "api",
     [
@@ -218,6 +220,7 @@ async def test_after_an_abort_the_consumer_reads_the_same_records_again(broker):
     await lag_ends(broker)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("by_node", [False, pytest.param(True, marks=pytest.mark.ci)])
 async def test_records_from_before_a_rebalance_are_not_committed_after_it(broker, by_node):
     await fill(broker)
@@ -284,6 +287,7 @@ async def test_transact_goes_on_where_the_committed_offsets_say(broker, when):
     assert await committed(broker) == [b"a", b"b"]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "way",
     [

@@ -97,6 +97,7 @@ def run(broker, program):
     )
 
 
+@pytest.mark.ci
 def test_the_child_of_a_connected_process_gets_errors_and_leaves_the_parent_alone(broker):
     """This also fails if grpcio renames its thread."""
     run(broker, CONNECTED)

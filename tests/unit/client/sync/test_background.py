@@ -40,6 +40,7 @@ def test_the_clients_have_the_methods_and_arguments_of_their_namesakes(name):
                 )
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "program",
     [

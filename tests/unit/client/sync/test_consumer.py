@@ -41,6 +41,7 @@ def test_threads_get_each_record_once_and_close_ends_them(broker):
         assert sorted(itertools.chain(*pool.map(read, range(4)))) == list(range(100))
 
 
+@pytest.mark.ci
 def test_callbacks_run_in_the_polling_thread_and_can_call_the_consumer(broker):
     threads = []
 

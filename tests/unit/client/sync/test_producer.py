@@ -9,6 +9,7 @@ import pytest
 from odradek.client import ClosedError, InvalidRecordError, UnknownTopicError, json_serializer
 
 
+@pytest.mark.ci
 def test_threads_share_a_producer_and_keep_their_order(broker):
     with broker.producer(value_serializer=json_serializer, max_buffered_bytes=5_000) as producer:
         with ThreadPoolExecutor(4) as pool:

@@ -99,6 +99,7 @@ async def test_each_kind_of_failure_shows_without_the_payload(spans, monkeypatch
         assert "secret" not in span.to_json()
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("kind", ["queue", "group_id"])
 async def test_retries_dead_letters_and_redrives_stay_in_the_trace(broker, odradek_topic, spans, kind):
     name, servers = odradek_topic, broker.grpc_servers

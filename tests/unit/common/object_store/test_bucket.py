@@ -33,6 +33,7 @@ def ci(*values):
     return pytest.param(*values, marks=pytest.mark.ci)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "fault", [refusal(503, "SlowDown"), refusal(400, "RequestTimeout"), (429, b""), "drop"]
 )
@@ -169,6 +170,7 @@ def test_no_such_key_counts_only_for_a_file_that_is_read_or_deleted(s3):
         assert raised.type is OSError
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "answer",
     [

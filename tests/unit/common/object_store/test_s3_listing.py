@@ -98,6 +98,7 @@ def test_the_end_is_confirmed_only_for_the_longest_listing(s3, store):
     assert len(s3.requests) == 3
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("answer", [PAGE, refusal(200, "InternalError")], ids=["page", "error"])
 def test_a_200_without_a_listing_is_no_empty_folder(s3, store, quick_clock, answer):
     assert store.sizes("none") == {}

@@ -160,6 +160,7 @@ async def test_the_unanswered_requests_of_a_connection_are_limited(node, client)
     assert results(client) == list(range(202))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.ci) for seed in (1, 2))])
 async def test_any_cuts_of_any_requests_give_the_responses_of_a_node_without_the_shortcut(seed, monkeypatch):
     async def run():

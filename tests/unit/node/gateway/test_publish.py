@@ -26,6 +26,7 @@ UNCERTAIN = [
 ]
 
 
+@pytest.mark.ci
 @on_node
 async def test_a_batch_in_doubt_is_sent_again_only_under_a_given_or_borrowed_name(node):
     for offset, name in enumerate(["", "me"]):
@@ -40,6 +41,7 @@ async def test_a_batch_in_doubt_is_sent_again_only_under_a_given_or_borrowed_nam
     assert (await node.publish(ONE)).offsets == [2 + len(UNCERTAIN)]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("first", "name", "text"),
     [

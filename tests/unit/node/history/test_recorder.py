@@ -27,6 +27,7 @@ async def samples_until(client, condition):
     return samples
 
 
+@pytest.mark.ci
 async def test_any_node_tells_the_history_of_all():
     async with ThreeNodes() as cluster, asyncio.timeout(60):
         one, two, three = cluster.clients.values()

@@ -78,6 +78,7 @@ def ask(channel, frame=API_VERSIONS):
     return channel.unary_unary(f"/{SERVICE}/Ask")(AskRequest(frame=frame).SerializeToString())
 
 
+@pytest.mark.ci
 async def test_a_node_that_is_only_a_grpc_server_is_talked_to_until_it_is_upgraded_and_again_after_it(
     controllers,
 ):
@@ -158,6 +159,7 @@ async def test_other_http_does_not_load_grpc(controllers, caplog):
     assert "the client uses HTTP or gRPC" in caplog.text and quorum.connections._grpc is None
 
 
+@pytest.mark.ci
 async def test_nodes_that_know_no_frames_found_a_cluster_over_tls(controllers, tmp_path, monkeypatch):
     monkeypatch.setattr(
         controller_connections, "OpenRaftStreamRequest", lambda uses_frames: OpenRaftStreamRequest()

@@ -164,6 +164,7 @@ async def founded(cluster, voters):
     await cluster.propose(b"before")
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("before", "after"), [({1}, {1, 2, 3}), ({1}, {1, 2}), ({1, 2, 3}, {1, 2, 3, 4, 5}), ({3}, {1, 2, 3})]
 )
@@ -213,6 +214,7 @@ async def test_growing_goes_on_after_a_restart_at_any_step(cluster):
     assert {(1, 0), (3, 0)} <= steps, steps
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("leader", [1, 2])
 @story
 async def test_a_cluster_shrinks_to_the_node_that_its_setting_names(cluster, leader):

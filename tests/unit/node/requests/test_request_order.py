@@ -159,6 +159,7 @@ async def committed(router):
     return response.groups[0].topics[0].partitions[0].committed_offset
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("is_closed", "has_later", "expected"), [(1, 1, 20), (1, 0, 11), (0, 1, 11)])
 async def test_a_commit_that_waits_in_a_closed_connection_is_carried_out_unless_it_was_overtaken(
     is_closed, has_later, expected

@@ -149,6 +149,7 @@ async def test_without_an_owner_the_error_says_whether_something_may_be_done(ask
     assert await Cluster(BROKEN, None).call(asked, 0.02) == (E.REQUEST_TIMED_OUT, [2])
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "api", [api for api in TABLE if api.owner is Owner.COORDINATOR], ids=lambda api: api.key.name
 )

@@ -122,6 +122,7 @@ async def test_a_disk_that_is_not_mounted_is_asked_for(tmp_path):
         await node(None, both).start()
 
 
+@pytest.mark.ci
 async def test_a_forced_node_without_metadata_does_not_wait_for_voters_that_it_gives_up(tmp_path):
     broker = await started(tmp_path)
     await broker.stop()

@@ -94,6 +94,7 @@ def test_overwritten_batches_and_their_segments_shrink_to_nearly_nothing(storage
     assert len(log.load().segments) == 2 and storage.memory.used_bytes < 600
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("count", [1, 7])
 def test_more_keys_than_the_buffer_holds_take_several_passes(storage, monkeypatch, count):
     log, sizes, release = storage.open(ROOMY), [], KeyMap.release
@@ -116,6 +117,7 @@ def test_a_batch_of_many_steps_is_compacted_even_if_it_exceeds_the_buffer(storag
         assert compact(log, buffer_bytes=1) and read_committed(log) == latest
 
 
+@pytest.mark.ci
 def test_the_key_map_takes_no_more_than_its_bytes_for_each_key():
     count = 3 * 4096
     marks = bytearray(count)

@@ -53,6 +53,7 @@ def process(tmp_path, request, monkeypatch):
         yield Process(tmp_path, held)
 
 
+@pytest.mark.ci
 def test_files_take_what_is_free_of_three_quarters(process):
     disk = process.disk()
     process.open_files(disk)
@@ -65,12 +66,14 @@ def test_the_setting_is_never_exceeded(process):
     assert disk.open_files == process.limit // 3
 
 
+@pytest.mark.ci
 def test_a_disk_without_a_timer_keeps_to_a_quarter(process):
     disk = OsDisk(1_000_000)
     process.open_files(disk)
     assert disk.open_files == process.limit // 4
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("is_told", [True, False])
 def test_files_give_way_to_connections_and_come_back(process, is_told, monkeypatch):
     disk = process.disk()
@@ -93,6 +96,7 @@ def test_files_give_way_to_connections_and_come_back(process, is_told, monkeypat
     assert disk.open_files > process.limit // 2
 
 
+@pytest.mark.ci
 def test_files_give_way_to_connections_that_nobody_reports_while_they_are_idle(process):
     disk = process.disk()
     files = process.open_files(disk)

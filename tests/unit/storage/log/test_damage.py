@@ -134,6 +134,7 @@ ROWS = [(name, how) for name in LOSSES for how in ("kill", "stop", "cut")]
 ROWS += [(name, how) for name in CRASHES for how in ("kill", "cut")]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("loss", "how"), ROWS)
 def test_a_log_keeps_what_is_left_and_fetches_the_rest_again(loss, how):
     lose, damaged_offset = (LOSSES | CRASHES)[loss]

@@ -111,6 +111,7 @@ def test_the_last_five_batches_of_each_producer_are_restored_however_large_they_
     assert state_of(log) == before
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "byte", [7, 11, 16, 18, 23, 100], ids=["offset", "length", "magic", "crc", "delta", "value"]
 )

@@ -13,6 +13,7 @@ from odradek.storage.log.region import Region, RegionGoneError
 from odradek.storage.partition.timestamps import search_timestamp
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("kept", [0, 10, 340, 370, 500, 900])
 @pytest.mark.parametrize("state", ["active", "closed", "read after a restart", "unread after a restart"])
 def test_a_read_gives_the_records_before_the_cut_and_then_an_error(tmp_path, kept, state):

@@ -351,6 +351,7 @@ class TestChangingPlaces:
         assert not others, "the other one is gone for good"
         return log_dir
 
+    @pytest.mark.ci
     @pytest.mark.parametrize(
         "end",
         [*(pytest.param(one, marks=pytest.mark.ci) for one in ("kill", "only what is durable")), "any part"],

@@ -25,6 +25,7 @@ def filled(storage, batches, config=TWO_BATCHES, partition=0):
     return log
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "then", ["crash", *(pytest.param(one, marks=pytest.mark.ci) for one in ("lead", "maintenance"))]
 )

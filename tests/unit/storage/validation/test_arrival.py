@@ -34,6 +34,7 @@ def everything():
     return QueueSelection({}, 0, None, True, Skipped())
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("codec", range(5))
 def test_a_batch_of_the_largest_size_keeps_its_records_and_its_producer(codec):
     headers = [("odradek.delay.ms", b"9"), ("a", None)]

@@ -376,6 +376,7 @@ BIG = 2000
 BIG_AREA = bytes(encode_records([Record(i, TIME, b"key", bytes(100)) for i in range(BIG)], 0, TIME))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("codec", CODECS_OF_LARGE)
 def test_every_field_of_every_record_of_a_large_batch_is_checked(codec):
     accept(with_area(BIG, codec, compress(codec, BIG_AREA)))
@@ -455,6 +456,7 @@ def test_follower_refuses_damage():
         assert result.error == ErrorCode.CORRUPT_MESSAGE
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("codec", CODECS_OF_LARGE)
 def test_a_long_scan_has_steps_and_sees_the_last_record(codec):
     entries = [(TIME, b"k", bytes(30), ())] * 19_999 + [(TIME, None, b"", ())]

@@ -274,6 +274,7 @@ def test_a_transaction_that_ends_during_the_snapshot_counts_if_its_offsets_do(
     assert (values(target, "t"), committed(target, "g")) == ([b"before the groups"], [("t", 1, "")])
 
 
+@pytest.mark.ci
 def test_a_transaction_leaves_no_marker_in_a_topic_that_is_being_restored(target):
     by = producer(target, transactional_id="x")
     by.begin_transaction()
@@ -337,6 +338,7 @@ def moment():
     return str(found)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     "order", [1, pytest.param(-1, marks=pytest.mark.ci)], ids=["early letter first", "early letter last"]
 )
@@ -424,6 +426,7 @@ def test_the_time_chooses_the_backup_and_spares_records_of_earlier_ones(source, 
     assert f"backup {second}: " in backups.run("restore", target, "--until", stop).err
 
 
+@pytest.mark.ci
 def test_a_backup_adds_only_what_is_new(source, target, backups, monkeypatch):
     monkeypatch.setattr(create, "_SMALL_CHUNKS_MAX", 3)
     put(source, source.create_topic("t"), b"x" * 10_000)

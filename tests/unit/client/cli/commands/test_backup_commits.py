@@ -61,6 +61,7 @@ def answers(broker, *committers):
     return [commit_again(broker.bootstrap_servers, one) for one in committers]
 
 
+@pytest.mark.ci
 def test_only_commits_of_the_backup_are_done_also_after_a_second_move(source, target, backup, monkeypatch):
     monkeypatch.setattr(commits, "COMMITS_AT_ONCE", 1)
     saved = write(source, "a"), write(source, "b"), write(source, "open", commits=False)

@@ -36,6 +36,7 @@ def states(backup):
     return [one["state"] for one in json.loads(backup("list", "-o", "json").out)]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("verb", ["write", "delete"])
 async def test_a_change_is_not_repeated_after_the_lock_is_lost(s3, verb):
     def take_over(one):
@@ -51,6 +52,7 @@ async def test_a_change_is_not_repeated_after_the_lock_is_lost(s3, verb):
     assert s3.files == {"a": b"of the rival"}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("fault", "said"),
     [

@@ -60,6 +60,7 @@ def test_values_with_units(odradek):
     assert values() == [1_209_600_000, 10**12]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("resource", ["cluster", "node:1"])
 def test_only_a_setting_that_exists_is_reported_as_reset(odradek, resource):
     assert odradek("config", "delete", resource, "log.retention.ms").code == exits.OK

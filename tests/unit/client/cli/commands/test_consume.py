@@ -60,6 +60,7 @@ def test_a_group_goes_on_where_it_was(ten):
     assert json.loads(ten("group", "describe", "c-group", "-o", "json").out)[0]["lag"] == 0
 
 
+@pytest.mark.ci
 def test_no_commit_does_not_store_a_start_at_the_end(ten):
     assert ten("consume", "c-ten", "-g", "c-peek", "-o", "end", "-e", "--no-commit").out == ""
     assert _values(ten("consume", "c-ten", "-g", "c-peek", "-e").out) == list(range(10))

@@ -139,6 +139,7 @@ def test_a_long_backoff_raises_the_longest_one(odradek, described):
     assert "every pause is 2 h" in odradek("config", "set", "group:slow", "odradek.share.backoff.ms=3h").err
 
 
+@pytest.mark.ci
 def test_a_change_of_bindings_says_what_it_drops_and_adds(odradek, server, described):
     odradek("queue", "create", "routed", "--bind", "a")
     assert "bound to a b c, which drops 0 waiting" in odradek("queue", "bind", "routed", "b", "c").out
@@ -230,6 +231,7 @@ def test_a_message_for_a_past_time_is_no_older_than_its_record(odradek, server, 
     assert described("past", ready=1)["oldest_ready_age_ms"] < 3_600_000
 
 
+@pytest.mark.ci
 def test_redrive_is_for_one_queue_and_tells_what_the_topic_has_lost(odradek, server, described):
     odradek("queue", "create", "failing", "bystander", "-t", "both", "-p", "1")
     publish(server, "both", b"0", b"1", b"2")
@@ -281,6 +283,7 @@ def test_purge_asks_and_drops_either_waiting_or_dead_messages(odradek, server, d
     assert described("purged")["dead"] == 0
 
 
+@pytest.mark.ci
 def test_a_deleted_queue_leaves_its_topics_and_a_new_one_starts_afresh(odradek, server, described):
     odradek("queue", "create", "gone", "--bind", "never", "--max-deliveries", "2")
     with QueueConsumer(server, "gone") as consumer:

@@ -69,6 +69,7 @@ async def kill(*_):
     raise OSError("killed")
 
 
+@ci
 def test_a_standby_is_promoted_without_its_location_and_fences_the_first_site_later(sites):
     put(sites.source, sites.source.create_topic("t"), b"a", b"b")
     commit(sites.source, "g", TopicPartition("t", 0, 1))

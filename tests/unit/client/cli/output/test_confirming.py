@@ -9,6 +9,7 @@ from tests.support.processes.terminal import at_terminal
 from odradek.client.cli import exits
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("topic", "answer", "code"),
     [

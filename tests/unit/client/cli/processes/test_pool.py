@@ -111,6 +111,7 @@ def site(odradek, server, tmp_path):
         site.worker.kill()
 
 
+@pytest.mark.ci
 def test_a_process_that_dies_fails_only_its_message(site, odradek):
     large = f"open('go', 'w').close(); worker.stop() #{'x' * 900_000}"
     site.publish("wait_for('go')", "os.kill(os.getpid(), 9)", "raise Reject('no')", "(", "1 / 0", large)

@@ -21,6 +21,7 @@ async def test_files_one_after_another(tmp_path):
     assert await _values(names, whole) == ([b"1\n2", b"3\n"], 5)
 
 
+@pytest.mark.ci
 async def test_more_than_fits_at_once(tmp_path):
     lines = [b"%d" % number * 50 for number in range(20_000)]
     (tmp_path / "a").write_bytes(b"\n".join(lines))

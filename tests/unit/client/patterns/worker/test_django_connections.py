@@ -152,6 +152,7 @@ def run(program, databases):
     assert ended.returncode == 0, ended.stderr
 
 
+@pytest.mark.ci
 def test_old_connections_are_closed_unless_somebody_uses_them(tmp_path):
     database = {"ENGINE": "django.db.backends.sqlite3", "NAME": str(tmp_path / "db")}
     run(ON_SQLITE, {"default": database, "kept": {**database, "CONN_MAX_AGE": 600}})

@@ -44,6 +44,7 @@ async def reasons(broker, count):
     return {one.value: dict(one.headers)["__dlq.errors.message"].decode() for one in letters}
 
 
+@pytest.mark.ci
 async def test_a_worker_goes_on_while_accepts_are_pending_and_stops_when_they_are_stored(broker, monkeypatch):
     may_store, begin_round = asyncio.get_running_loop().create_future(), AckOutbox._begin_round
 
@@ -161,6 +162,7 @@ async def test_workers_share_a_partition_take_only_what_they_can_start_and_keep_
     assert [message.delivery_count for message in left] == [0] * 4
 
 
+@pytest.mark.ci
 async def test_a_cancelled_worker_gives_its_record_to_the_next_and_duplicates_are_skipped(broker):
     begun = asyncio.Event()
 

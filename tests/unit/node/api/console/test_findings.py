@@ -69,6 +69,7 @@ async def test_users_see_only_their_own_and_cause_no_denials(node):
     assert "mine" not in str(await console.found("alice"))
 
 
+@pytest.mark.ci
 async def test_pages_share_a_run_that_does_not_ask_for_each_topic(node, monkeypatch):
     for number in range(3):
         await call(node, {}, "CreateTopic", {"name": f"t{number}"})
@@ -128,6 +129,7 @@ async def test_an_overdue_backup_is_shown_to_those_who_may_describe_the_cluster(
     assert "/backups" not in str(await Console(node).found("nobody"))
 
 
+@pytest.mark.ci
 async def test_a_slow_node_delays_a_run_once_and_not_for_each_group(node, monkeypatch):
     monkeypatch.setattr(findings, "WAIT_S", 0.2)
     monkeypatch.setattr(findings, "_STALLED_S", 0.05)

@@ -4,6 +4,7 @@ import re
 import subprocess
 import sys
 
+import pytest
 from google.protobuf import descriptor_pool
 
 from odradek.node.api.grpc.services import SERVICES, function_of, servicers
@@ -25,6 +26,7 @@ def test_each_function_is_annotated_with_the_messages_of_its_rpc():
             assert expected - BY_HAND <= set(named), method.name
 
 
+@pytest.mark.ci
 def test_a_start_imports_no_service():
     script = """if True:
         import sys

@@ -156,6 +156,7 @@ async def test_a_receive_stream_ends_when_it_loses_a_permission(node):
         assert (await ended).reason == "TOPIC_AUTHORIZATION_FAILED"
 
 
+@pytest.mark.ci
 async def test_the_node_that_carries_a_request_out_decides_for_the_client_of_another():
     async with ThreeNodes(AUTHORIZER) as three:
         nodes = [client.node for client in three.clients.values()]

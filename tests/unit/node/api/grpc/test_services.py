@@ -233,6 +233,7 @@ async def test_a_subscription_to_client_metrics_is_a_resource(client):
     assert (one.value, one.source) == ("30000", config_service_pb2.CONFIG_SOURCE_CLIENT_METRICS)
 
 
+@pytest.mark.ci
 async def test_settings_of_any_node_are_read_and_changed_through_one(client):
     for name in "123":
         await client.ask("UpdateConfigs", **update(node(name), "log.retention.bytes", "-1"))

@@ -104,6 +104,7 @@ async def test_a_stranger_does_not_learn_why_the_node_has_failed(ca):
         )
 
 
+@pytest.mark.ci
 async def test_the_parts_of_the_metrics_need_the_same_permission(ca):
     context = ca.client_context()
     async with Broker(settings=secured(ca, identity=ca.issue("CN=node")), grpc=False) as broker:

@@ -148,6 +148,7 @@ def test_every_request_of_a_run_times_out():
     assert answers(side) == [(ErrorCode.REQUEST_TIMED_OUT, -1)] * 2
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("seed", [0, *(pytest.param(seed, marks=pytest.mark.ci) for seed in (1, 2))])
 async def test_runs_give_the_answers_and_the_log_of_one_request_after_the_other(seed):
     asyncio.get_running_loop().slice_clock = int  # long work never pauses

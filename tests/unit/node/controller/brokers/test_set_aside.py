@@ -150,6 +150,7 @@ async def test_a_vanished_broker_of_an_earlier_release_keeps_its_long_lease(brok
     assert await brokers.run_ms(250) == [2]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("broken", "clients", "fenced"),
     [

@@ -211,6 +211,7 @@ async def test_the_highest_acknowledgement_is_committed_until_that_succeeds(node
     assert committed(node) == [5, 5, 5]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("error", "reason"), [(E.NOT_COORDINATOR, None), (E.UNKNOWN_MEMBER_ID, "COORDINATOR_NOT_AVAILABLE")]
 )

@@ -441,6 +441,7 @@ async def test_a_stream_that_breaks_during_its_join_leaves_after_it(node):
     assert [one.member_epoch for one in node.sent[BEAT]] == [0, -1]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("old", "new"), [(NEW, NEW), (NEW, CLASSIC), (CLASSIC, NEW)])
 @on_node
 async def test_a_new_stream_takes_the_instance_id_at_once_and_the_old_one_is_fenced(node, old, new):
@@ -518,6 +519,7 @@ async def test_the_transaction_of_a_former_member_fails(node, is_replaced, reaso
 # -- with classic streams
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("protocols", [(CLASSIC, NEW), (NEW, CLASSIC)])
 @pytest.mark.parametrize("leaving", [0, 1])
 @on_node

@@ -71,6 +71,7 @@ async def test_a_wrong_change_is_refused(node):
             await queue.ask("bind", **fields)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("has_worked", [False, True])
 @on_node
 async def test_a_new_binding_counts_the_earlier_messages_that_it_adds(node, has_worked):

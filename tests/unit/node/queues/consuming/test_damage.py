@@ -51,6 +51,7 @@ async def test_a_damaged_message_holds_up_no_other_and_keeps_its_deliveries(node
     assert deliveries_of(worker)[2:] == [(b"good", 1), (b"beside", 1)]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("lock_ms", [15_000, 600_000])
 @pytest.mark.parametrize("end", ["close", "resume"])
 @on_node

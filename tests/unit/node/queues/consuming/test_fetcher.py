@@ -59,6 +59,7 @@ class Scene:
         return sum(one.count for one in iter(self.fetcher.take_answered, None))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("credit", "room", "shares"),
     [(1, 1, [1]), (2, 2, [1, 1]), (10, 10, [5, 5]), (10, 5, [5]), (300, 40, [32, 8]), (300, 300, [100] * 3)],

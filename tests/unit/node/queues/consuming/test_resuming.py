@@ -67,6 +67,7 @@ async def test_a_worker_that_comes_late_gets_back_only_what_nobody_has_had(node)
     assert await second.settle(ACCEPT, 2) == [""] and not second.got
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("held_s", "away_s"), [(0, 1), (0.3, 11)])
 @pytest.mark.parametrize("options", [[{}, {}], [{"priority": 7}, {"delay_ms": 50}, {"tenant": "t"}]])
 @on_node
@@ -190,6 +191,7 @@ async def accept_again(queue, first):
     return [reason for _, ((_, reason),) in sorted(second.results.items())]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("has_new_leader", [False, True])
 @pytest.mark.parametrize("options", [[{}, {}, {}], [{"delay_ms": 60}, {"delay_ms": 30}, {"tenant": "t"}]])
 @on_node

@@ -44,6 +44,7 @@ class Link:
         await self.write(None)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("concurrency", "client_calls"), [(1, 76), pytest.param(10, 470, marks=pytest.mark.ci)]
 )

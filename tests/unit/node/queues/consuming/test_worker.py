@@ -162,6 +162,7 @@ async def test_a_worker_hears_once_that_the_node_cannot_renew(node):
     assert worker.results == {1: [(RENEW, EXPIRED)]} and await worker.settle(ACCEPT, 1) == [""]
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("outcome", "errors", "reason", "attempts"),
     [
@@ -328,6 +329,7 @@ async def test_a_pause_ends_an_acquisition_that_waits_for_memory(node):
     assert (await worker.message(1)).deliveries == 1
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("source_partitions", [6, 2])
 @on_node
 async def test_an_idle_worker_helps_a_busy_one(node, source_partitions, monkeypatch):
@@ -462,6 +464,7 @@ async def test_a_client_that_does_not_read_its_results_is_refused(node, monkeypa
     assert (await worker.task).status.name == "RESOURCE_EXHAUSTED"
 
 
+@pytest.mark.ci
 @on_node
 async def test_a_worker_follows_new_topics_and_settings_of_its_queue(node):
     queue = await queue_with(node)

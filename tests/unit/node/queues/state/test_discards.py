@@ -73,6 +73,7 @@ async def test_deleted_records_count_as_trimmed_whether_they_are_open_or_untaken
     assert await queue.discards() == {"trimmed": 2_899}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(("offset", "skipped"), [(0, 0), (10, 9), (2_900, 2_899)])
 @on_node
 async def test_what_a_reset_skips_counts_as_purged_once(node, offset, skipped):

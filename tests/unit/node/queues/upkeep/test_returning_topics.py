@@ -27,6 +27,7 @@ def configs(node, name):
     return dict(node.services.image.config(ResourceType.TOPIC, name))
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("way", ["publish", "topic", "queue"])
 @on_node
 async def test_all_queues_get_the_new_topic_from_its_start_with_delays_and_bindings(node, way):

@@ -134,6 +134,7 @@ async def test_a_controller_learns_the_users_that_the_others_got_while_it_was_do
         await until(lambda: all(len(node._quorum.peers.reachable) == 3 for node in cluster.servers.values()))
 
 
+@pytest.mark.ci
 async def test_controllers_recover_the_user_with_which_they_log_in_to_each_other(cluster):
     await asyncio.gather(*cluster.boot(1, 2, voters=(1, 2)))
     await cluster.alter(deletions=[deletion("node")])

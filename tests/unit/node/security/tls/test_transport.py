@@ -149,6 +149,7 @@ def test_a_close_notify_behind_the_last_bytes_ends_the_stream(run):
     run(scenario)
 
 
+@pytest.mark.ci
 def test_flow_control_reaches_the_socket_in_both_directions(run):
     async def scenario(node):
         await node.listen()
@@ -210,6 +211,7 @@ def test_a_node_says_why_it_refuses_another(run):
     run(scenario)
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("sent", "timeout_s", "reason"),
     [

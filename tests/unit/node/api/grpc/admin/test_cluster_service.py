@@ -33,6 +33,7 @@ async def test_the_voters_are_asked(monkeypatch):
         assert answer.unreachable_voters == [2, 3]
 
 
+@pytest.mark.ci
 async def test_only_a_cordoned_node_without_a_vote_and_replicas_retires(monkeypatch):
     async with ThreeNodes() as cluster, asyncio.timeout(60):
         ask, refusal = cluster.clients[1].ask, cluster.clients[1].refusal

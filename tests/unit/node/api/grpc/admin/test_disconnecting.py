@@ -78,6 +78,7 @@ async def logged_in(stack, address, user):
     return client
 
 
+@pytest.mark.ci
 async def test_a_users_connections_end_on_every_node_and_in_every_protocol(cluster, tmp_path):
     broker = cluster.servers[2]
     header = basic("alice", "alice-secret")

@@ -24,6 +24,7 @@ def indexes(partitions):
     return [one.partition for one in partitions]
 
 
+@pytest.mark.ci
 async def test_a_consumer_group_shows_whom_it_waits_for_and_then_what_moved(cluster, client):
     name = await cluster.topic([1], [2])
     first = ConsumerMember(client.node, name, "first", subscribed_topic_regex=name, rack_id="r")

@@ -27,6 +27,7 @@ async def described(client, name):
     return whole
 
 
+@pytest.mark.ci
 async def test_partitions_without_a_commit_count_and_deleted_records_do_not(cluster, client):
     name = await cluster.topic([1], [2], [3], records=5)
     await commit(client, name, name, {0: 2, 1: 1})

@@ -211,6 +211,7 @@ async def test_pages_of_all_nodes_are_merged(client, listed):
     assert len(await client.pages("ListGroups", "groups", 2)) == 3
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("of_node_2", "groups", "errors"),
     [

@@ -1,5 +1,6 @@
 """The reader gives each acquired offset once, as a record or a gap, and no other record."""
 
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -14,6 +15,7 @@ from odradek.v1.queue_service_pb2 import Delivery
 offsets = st.sets(st.integers(0, 24))
 
 
+@pytest.mark.ci
 @settings(max_examples=150)
 @given(offsets, offsets, offsets, st.sampled_from([0, 25, 10_000]))
 def test_acquired_offsets_come_as_runs_of_records_and_gaps(missing, batch_starts, free, room):

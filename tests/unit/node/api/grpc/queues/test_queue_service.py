@@ -158,6 +158,7 @@ async def test_a_repeated_creation_keeps_what_was_published_since_the_first_made
     assert await queue.counts() == {"ready": 1}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("name", ["q", "t"])
 @on_node
 async def test_a_queue_without_a_topic_refuses_workers_until_it_has_one(node, name):
@@ -437,6 +438,7 @@ async def test_a_dead_letter_without_a_schema_id_stays_dead_if_its_topic_would_r
     assert await queue.counts() == {"ready": 3, "dead": 1}
 
 
+@pytest.mark.ci
 @on_node
 async def test_describe_says_why_dead_letters_wait_and_which_leader_did_not_answer(node):
     queue = await Queue(node.services).create(partition_count=2)
@@ -466,6 +468,7 @@ async def test_the_list_has_only_queues(node):
     assert (first.queues, second.queues, second.next_page_token) == (["a", "b"], ["c"], "")
 
 
+@pytest.mark.ci
 @on_node
 async def test_the_details_of_a_list_are_the_descriptions_that_fit(node):
     queues = [await Queue(node.services, f"q{number}").create(partition_count=2) for number in range(4)]

@@ -82,6 +82,7 @@ async def test_a_token_is_good_at_every_node_and_after_a_change_of_leader(cluste
     assert sorted(found) == [(index, offset) for index in range(3) for offset in range(3)]
 
 
+@pytest.mark.ci
 async def test_a_tail_begins_where_the_newest_page_did_and_follows_new_partitions(cluster, client):
     topic = await cluster.topic([1], [2], [3], records=2)
     token = (await client.ask("ReadRecords", topic=topic, backward=True, limit=1)).reverse_page_token
@@ -190,6 +191,7 @@ async def test_any_text_is_searched_as_it_is(cluster, client, text):
     assert places(await client.ask("ReadRecords", topic=topic, filter={"text": text})) == [(0, 1)]
 
 
+@pytest.mark.ci
 async def test_the_outcome_of_a_transaction_is_known_behind_an_open_one(cluster, client, monkeypatch):
     topic = await cluster.topic([client.node_id % 3 + 1])
 

@@ -212,6 +212,7 @@ async def test_a_client_of_the_relay_that_does_not_read_is_not_waited_for(ca, mo
         await until(lambda: not relay.callers)
 
 
+@pytest.mark.ci
 async def test_certificates_are_replaced_while_connections_go_on(ca, tmp_path):
     settings, new_ca = secured(ca, "SSL"), Authority(tmp_path / "new")
     async with Broker(settings=settings) as broker, channel_to(broker, ca) as old:

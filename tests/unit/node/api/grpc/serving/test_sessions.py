@@ -69,6 +69,7 @@ async def checked_again(node):
     await until(lambda: len(checks) > 8)
 
 
+@pytest.mark.ci
 async def test_streams_go_on_while_their_login_holds_and_end_after_it():
     async with started(SHORT) as node:
         publishing = RecordServiceStub(node.channel).PublishStream(metadata=ALICE)
@@ -122,6 +123,7 @@ async def test_a_request_that_is_kept_back_needs_a_login_that_still_holds(monkey
         assert "UNAUTHENTICATED" in str(await refusal_of(call))
 
 
+@pytest.mark.ci
 async def test_a_stream_follows_its_delegation_token():
     async with started({}) as node:
         owner = Client(*await asyncio.open_connection("127.0.0.1", node.broker._port))

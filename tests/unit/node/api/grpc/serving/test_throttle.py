@@ -40,6 +40,7 @@ async def limit(broker, quota, value):
         await admin.update_quotas(QuotaEntity(client_id="greedy"), {quota.value: value})
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize("name", ["Publish", "Produce", "Fetch", "Metadata"])
 async def test_the_call_after_an_excess_waits_or_is_refused_before_its_deadline(broker, name):
     method, request, quota, value = {
@@ -80,6 +81,7 @@ async def test_a_stream_of_records_is_read_at_the_rate_of_its_quota(broker):
     assert (await stream).record_count == 3
 
 
+@pytest.mark.ci
 async def test_a_consume_stream_gets_no_records_after_an_excess_but_other_answers(broker):
     await limit(broker, QuotaType.FETCH, 500)
     stream, offsets, events = broker.service.Consume(metadata=GREEDY), [], []

@@ -157,6 +157,7 @@ def random_mistake(random):
     return random.choice(wrong) if random.random() < 0.4 else {}
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("seed", "is_secured"),
     [(1, True), pytest.param(2, False, marks=pytest.mark.ci), pytest.param(3, True, marks=pytest.mark.ci)],

@@ -113,6 +113,7 @@ async def test_an_aborted_record_does_not_expire_at_a_fetch(indexed):
     assert await counts(indexed, "expired") == (1,)
 
 
+@pytest.mark.ci
 async def test_dead_letters_that_cannot_be_written_leave_room_for_live_messages(indexed):
     await make_queue(indexed, DEAD_LETTERS | {"odradek.share.max.open.records": 100})
     await publish(indexed, {}, *[BRIEF] * 300)

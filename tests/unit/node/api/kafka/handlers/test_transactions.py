@@ -88,6 +88,7 @@ async def test_a_deleted_offset_does_not_return_with_its_transaction(kafka, vers
     assert await offset_of(kafka, stable=True) == -1
 
 
+@pytest.mark.ci
 @pytest.mark.parametrize(
     ("versions", "refused"),
     [(V1, RawProducer.add), (V1, lambda producer: producer.add_offsets("g")), (V2, RawProducer.produce)],
