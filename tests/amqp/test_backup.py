@@ -118,6 +118,20 @@ def test_only_a_message_that_was_held_at_the_backup_is_flagged_as_redelivered(so
 
 
 @ci
+def test_a_retention_for_all_restored_topics_spares_the_queues(source, target, backup):
+    source.create_topic("events")
+    with channel_of(source) as client:
+        declare(client, "jobs")
+    backup(source, "create")
+    backup(target, "restore -c retention.ms=1000")
+    with target.admin() as admin:
+        assert [admin.get_topic(one).configs["retention.ms"] for one in ("events", "amqp.jobs")] == [
+            "1000",
+            "-1",
+        ]
+
+
+@ci
 def test_three_nodes_take_a_restore_and_give_a_backup(source, target, backup, tmp_path):
     own = {
         n: {f"odradek.{name}.listener": f"{HOST}:{free_port()}" for name in ("grpc", "amqp")}

@@ -7,7 +7,7 @@ broker has it in hours or minutes.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Final
 
 from odradek.client.filling.restore_id import RESTORE_ID, RestoreId
@@ -16,6 +16,7 @@ from odradek.proto.queue_configs import DEAD_LETTER_ENABLE, dead_letter_defaults
 from odradek.v1.backup_service_pb2 import ClusterSnapshot, TopicSnapshot
 
 QUEUE_ENABLE: Final = "odradek.queue.enable"
+UNLIMITED: Final = "-1"
 TOPIC: Final = 2
 BROKER: Final = 4
 GROUP: Final = 32
@@ -26,6 +27,7 @@ SAFER: Final[Mapping[str, Callable[[int, int], int]]] = {
 }
 """Chooses the more durable of two values. An inherited one must not weaken the target's durability."""
 _TIERS_ENABLE: Final = "remote.storage.enable"
+_RETENTION: Final = ("retention.bytes", "retention.ms")
 _LOCAL_RETENTION: Final = ("local.retention.bytes", "local.retention.ms")
 _AS_TOTAL_RETENTION: Final = "-2"
 _WITHOUT_EFFECT: Final = ("preallocate", "remote.copy.lag.")
@@ -129,8 +131,14 @@ def filling_settings(settings: Mapping[str, str], restore_id: RestoreId) -> dict
 
 def without_retention(settings: Mapping[str, str]) -> dict[str, str]:
     """Return settings under which a topic loses no records. It still frees its disks of the uploaded ones."""
-    unlimited = {**settings, "retention.ms": "-1", "retention.bytes": "-1"}
+    unlimited = {**settings, **lifting_settings(settings, _RETENTION)}
     unlimited.pop("remote.log.delete.on.disable", None)
-    if is_true(settings, "remote.log.copy.disable"):  # which demands equal local and total retention
-        unlimited |= dict.fromkeys(_LOCAL_RETENTION, _AS_TOTAL_RETENTION)
     return unlimited
+
+
+def lifting_settings(settings: Mapping[str, str], limits: Collection[str]) -> dict[str, str]:
+    """Return the changes that free a topic of these limits: `retention.ms`, `retention.bytes` or both."""
+    changes = dict.fromkeys(limits, UNLIMITED)
+    if is_true(settings, "remote.log.copy.disable"):  # which demands equal local and total retention
+        changes |= {f"local.{name}": _AS_TOTAL_RETENTION for name in limits}
+    return changes

@@ -130,7 +130,10 @@ class TopicExpiry:
             lost = counted(counts["overdue"], "waiting message")
             yield f"up to {lost} of {self._name} will expire soon after the restore (ttl)"
 
-    def notes_on_lifted_ttls(self) -> Iterator[str]:
+    def notes_on_keeping(self) -> Iterator[str]:
+        """Say what it takes to keep the records."""
+        if self.exceeded:
+            yield f"{self._name} keeps its records, and grows, without its {' and '.join(sorted(self.exceeded))}"
         if count := self._counts["overdue"]:
             yield f"{self._name} gets {counted(count, 'message')} without the ttl"
 

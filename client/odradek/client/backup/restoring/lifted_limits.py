@@ -1,4 +1,4 @@
-"""Tells an operator how to undo `--keep-expired`, which lifts the limits of retention that old records exceed.
+"""Finds the commands that undo `--keep-expired`, which lifts the limits of retention that old records exceed.
 
 Each command gives a topic the setting back that it had: its own value, or none. Any other value could delete records
 that the topic would have kept, or keep a dead-letter topic from following its queue.
@@ -12,54 +12,69 @@ from collections.abc import Iterator, Mapping, Set
 
 from odradek.client.backup.restoring.plan import RestorePlan
 from odradek.client.backup.snapshots import group_settings
+from odradek.client.filling.settings import UNLIMITED
 from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, is_queue
 from odradek.v1.backup_service_pb2 import ClusterSnapshot
 
 
-def notes_on_lifted_limits(
+def undoing_commands(
     plan: RestorePlan,
     target: ClusterSnapshot,
     settings: Mapping[str, Mapping[str, str]],
     lifted: Mapping[str, Set[str]],
 ) -> Iterator[str]:
-    """Name the topics that grow, with their commands in the order in which they must run.
+    """Yield the commands in the order in which they must run.
 
-    `settings` has what each restored topic would have of its own if nothing were lifted."""
+    `target` is the cluster before the restore. `settings` has what each restored topic has of its own if nothing is
+    lifted, and `lifted` has the names of the lifted settings."""
     own = {topic.name: topic.configs for topic in target.topics} | dict(settings)
-    raised = _raised_limits(plan, target, lifted)
-    for name, limits in lifted.items():
-        if name not in raised:
-            yield f"{name} keeps its records, and grows, until you run: {_commands(name, own[name], limits)}"
-    # Before the commands of its queues have run, the controller would raise a dead-letter topic's limits again.
-    for name in sorted(raised.keys() & own.keys()):
-        commands = _commands(name, own[name], raised[name] | lifted.get(name, set()))
-        yield f"{name} may keep its dead letters, and grow, until you then run: {commands}"
+    for topic, limits in _with_raised(lifted, _dead_letter_topics(plan, target)).items():
+        if topic in own:
+            yield from _commands(topic, own[topic], limits)
 
 
-def _raised_limits(
-    plan: RestorePlan, target: ClusterSnapshot, lifted: Mapping[str, Set[str]]
-) -> dict[str, set[str]]:
-    """Return the limits that the controller may lift with those of a queue's topic, by dead-letter topic."""
+def _dead_letter_topics(plan: RestorePlan, target: ClusterSnapshot) -> dict[str, set[str]]:
+    """Return the dead-letter topics of the queues that read a topic, by that topic."""
     # A queue that exists keeps its settings.
     queues = _queue_settings(plan.snapshot) | _queue_settings(target)
-    raised: defaultdict[str, set[str]] = defaultdict(set)
-    for group in plan.groups:
-        dead_letters = queues.get(group.group_id, {}).get(DEAD_LETTER_TOPIC, "").strip()
-        for partition in group.partitions:
-            if dead_letters and partition.topic in lifted:
-                raised[dead_letters] |= lifted[partition.topic]
-    return raised
+    readers = [(one.queue, one.topic) for one in target.queue_notes.awaited_topics]
+    for group in (*plan.groups, *target.groups):
+        readers += [(group.group_id, one.topic) for one in group.partitions]
+    found: defaultdict[str, set[str]] = defaultdict(set)
+    for queue, topic in readers:
+        if name := queues.get(queue, {}).get(DEAD_LETTER_TOPIC, "").strip():
+            found[topic].add(name)
+    return found
 
 
 def _queue_settings(snapshot: ClusterSnapshot) -> dict[str, Mapping[str, str]]:
     return {name: own for name, own in group_settings(snapshot).items() if is_queue(own)}
 
 
-def _commands(topic: str, own: Mapping[str, str], limits: Set[str]) -> str:
-    """Return the commands after which the topic has these limits as in `own`."""
-    commands = []
+def _with_raised(
+    lifted: Mapping[str, Set[str]], dead_letter_topics: Mapping[str, Set[str]]
+) -> dict[str, set[str]]:
+    """Add the limits of dead-letter topics, which the controller raises to those of their queues' topics.
+
+    A dead-letter topic comes after these topics. While they are unlimited, the controller would raise it again."""
+    found: dict[str, set[str]] = {}
+
+    def add_last(topic: str, limits: Set[str], sources: Set[str]) -> None:
+        found[topic] = found.pop(topic, set()) | limits
+        visited = {*sources, topic}
+        for name in sorted(dead_letter_topics.get(topic, set()) - visited):
+            add_last(name, limits, visited)
+
+    for topic, limits in lifted.items():
+        add_last(topic, limits, set())
+    return found
+
+
+def _commands(topic: str, own: Mapping[str, str], limits: Set[str]) -> Iterator[str]:
+    """Yield the commands after which the topic has these limits as in `own`."""
     if deleted := sorted(limits - own.keys()):
-        commands.append(["odradek", "config", "delete", f"topic:{topic}", *deleted])
-    if values := [f"{name}={own[name]}" for name in sorted(limits & own.keys())]:
-        commands.append(["odradek", "config", "set", f"topic:{topic}", *values])
-    return "; ".join(map(shlex.join, commands))
+        yield shlex.join(["odradek", "config", "delete", f"topic:{topic}", *deleted])
+    # An earlier restore may have caused a dead-letter topic's -1, and has printed the value that it had before.
+    limited = [name for name in sorted(limits & own.keys()) if own[name] != UNLIMITED]
+    if values := [f"{name}={own[name]}" for name in limited]:
+        yield shlex.join(["odradek", "config", "set", f"topic:{topic}", *values])

@@ -24,7 +24,7 @@ from odradek.client.backup.restoring.commits import drop_partial_commits, moves_
 from odradek.client.backup.restoring.damage import BackupDamage
 from odradek.client.backup.restoring.expiry import TopicExpiry, expiries_of
 from odradek.client.backup.restoring.groups import RestoredGroups
-from odradek.client.backup.restoring.lifted_limits import notes_on_lifted_limits
+from odradek.client.backup.restoring.lifted_limits import undoing_commands
 from odradek.client.backup.restoring.plan import PartitionPlan, RestorePlan
 from odradek.client.backup.restoring.schemas import RestoredSchemas
 from odradek.client.backup.restoring.selection import TopicSelection
@@ -56,6 +56,7 @@ from odradek.client.filling.settings import (
     QUEUE_ENABLE,
     filling_settings,
     is_tiered,
+    lifting_settings,
     notes_on_tiers,
     restored_settings,
     without_retention,
@@ -81,6 +82,8 @@ _Id = TypeVar("_Id", RestoreId, RestoreId | None)
 _OLD_RELEASES: Final = ("", "0.3.0")
 """They assign a topic to members while it is being restored, and take no `QueueNotes`."""
 _RELEASES_WITHOUT_RULES: Final = (*_OLD_RELEASES, "0.4.0")
+_FIXED_FOR_QUEUES: Final = ("cleanup.policy", "retention.bytes", "retention.ms")
+"""In the topic of an AMQP or SQS queue, other values would delete unfinished messages."""
 _CRC_BITS: Final = 32
 """In a restore id, the checksum of a topic's losses stands above that of all topics' ids."""
 
@@ -176,15 +179,17 @@ class Restore:
         self.aws = aws
         self._source = plan.snapshot
         self._target = target
+        self._target_before = target
         self._options = options
         self._names = {topic.name for topic in plan.topics}
+        self._queue_topics = queue_topics(plan.snapshot)
         self._groups = RestoredGroups(calls, plan, target, is_promotion=options.is_promotion)
         awaited = target.queue_notes.awaited_topics
         self._awaited = [one for one in awaited if one.topic in self._names and QUEUE_ENABLE in one.configs]
         self._host_count = 0
         self._has_old_nodes = False
         self._expiries: dict[str, TopicExpiry] = {}
-        self._lifted: dict[str, set[str]] = {}  # by topic, the limits that `keep_expired` has removed
+        self._lifted: dict[str, dict[str, str]] = {}  # by topic, the limits that `keep_expired` has removed
         self.brings_commits = True
         self.schemas: RestoredSchemas | None = None
         self.notes: list[str] = []
@@ -258,11 +263,19 @@ class Restore:
     def keep_expired(self) -> list[str]:
         """Lift the limits and the ttls by which records would go, and return what that changes."""
         self.plan.keeps_overdue = True
+        for topic in self.plan.topics:
+            if exceeded := self._expiries[topic.name].exceeded:
+                self._lifted[topic.name] = lifting_settings(self._settings(topic), exceeded)
+        of_topics = [line for one in self._expiries.values() for line in one.notes_on_keeping()]
+        return of_topics + self.aws.keep_expired()
+
+    def commands_to_expire(self) -> list[str]:
+        """Return the commands that undo `keep_expired`.
+
+        Call it after `run`: a topic's own settings depend on the defaults that the restore gives the cluster."""
         settings = {one.name: self._settings(one) for one in self.plan.topics}
-        self._lifted = {name: one.exceeded for name, one in self._expiries.items() if one.exceeded}
-        on_limits = notes_on_lifted_limits(self.plan, self._target, settings, self._lifted)
-        on_ttls = [line for one in self._expiries.values() for line in one.notes_on_lifted_ttls()]
-        return [*on_limits, *on_ttls, *self.aws.keep_expired()]
+        lifted = {topic: changes.keys() for topic, changes in self._lifted.items()}
+        return list(undoing_commands(self.plan, self._target_before, settings, lifted))
 
     def _restore_id(self, snapshot: pb.ClusterSnapshot) -> RestoreId | None:
         """Return the id that an interrupted run has given to its topics, without their losses.
@@ -421,7 +434,7 @@ class Restore:
         return FilledTopic(
             name=topic.name,
             restore_id=restore_id,
-            settings=self._settings(topic),
+            settings=self._settings(topic) | self._lifted.get(topic.name, {}),
             source_epoch=highest_epoch(topic.partitions),
         )
 
@@ -447,8 +460,8 @@ class Restore:
         settings = restored_settings(self._source, topic, self._target)
         if topic.name == SCHEMAS_TOPIC:
             return settings
-        settings |= self._options.settings
-        settings |= dict.fromkeys(self._lifted.get(topic.name, ()), "-1")
+        fixed = _FIXED_FOR_QUEUES if topic.name in self._queue_topics else ()
+        settings |= {name: value for name, value in self._options.settings.items() if name not in fixed}
         policy = settings.get("cleanup.policy", self._target.topic_defaults["cleanup.policy"])
         may_have_queue = "compact" not in policy and not is_tiered(settings)
         if may_have_queue and any(one.topic == topic.name for one in self._awaited):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 import time
 from typing import TYPE_CHECKING
 
@@ -84,7 +85,7 @@ def fill_restore(verb: CommandParser) -> None:
         action="append",
         default=[],
         metavar="KEY=VALUE",
-        help="a setting for every restored topic",
+        help="a setting for every restored topic; AMQP and SQS queues keep their retention",
     )
     verb.add_argument(
         "-y",
@@ -138,6 +139,7 @@ async def restore(options: argparse.Namespace) -> int:
                 hold.is_still_needed = True
                 await _run(job, backup)
                 hold.is_still_needed = False
+                _show_commands_to_expire(job)
     until_ms = snapshot.time_ms if options.until is None else min(options.until, snapshot.time_ms)
     done = "can be restored" if options.dry_run else "restored"
     say(f"{backup.backup_id}: {done} as of {format_time_ms(until_ms)} ({', '.join(_counts(job, options))})")
@@ -181,6 +183,13 @@ def _settle_expiry(job: Restore, options: argparse.Namespace) -> None:
             complain(line)
     elif warnings:
         complain("restore with --keep-expired to keep them")
+
+
+def _show_commands_to_expire(job: Restore) -> None:
+    if commands := job.commands_to_expire():
+        complain("to let the kept records and dead letters expire, run these commands in this order:")
+        for command in commands:
+            sys.stderr.write(f"  {command}\n")
 
 
 async def _run(job: Restore, backup: Backup) -> None:

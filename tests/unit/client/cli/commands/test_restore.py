@@ -345,7 +345,11 @@ def own_retention_days(admin, topic):
     return retention_ms and int(retention_ms) // DAY_MS
 
 
-def keep_expired_of_billing(broker, run, deleted="billing dlq.billing", meanwhile=()):
+def commands_in(said):
+    return re.findall(r"odradek (config .+)", said)
+
+
+def keep_expired_of_billing(broker, run, deleted="billing dlq.billing", meanwhile=(), options=""):
     """Restores the queue `billing` after 40 days, with a message and a dead letter. Returns the printed commands."""
     put(broker, "billing", b"rejected")
     with broker.queue_consumer("billing") as worker:
@@ -353,7 +357,7 @@ def keep_expired_of_billing(broker, run, deleted="billing dlq.billing", meanwhil
     put(broker, "billing", b"waiting")
     run("save", f"topic delete {deleted}", *meanwhile)
     broker.advance_clock(40 * 86_400)
-    return re.findall(r"odradek (config [^;\n]+)", run("restore --topic billing --keep-expired"))
+    return commands_in(run(f"restore --topic billing --keep-expired {options}"))
 
 
 @ci
@@ -390,6 +394,50 @@ def test_the_keeping_names_the_dead_letter_topic_that_the_queue_has_now(broker, 
     change = f"config set group:billing errors.deadletterqueue.topic.name={name}"
     commands = keep_expired_of_billing(broker, run, "billing", meanwhile=[change])
     assert commands == [f"config delete topic:{one} retention.ms" for one in ("billing", *named)]
+
+
+@ci
+@pytest.mark.parametrize("options", ["", "--no-groups"])
+def test_the_keeping_names_each_dead_letter_topic_after_the_topics_that_it_follows(broker, run, options):
+    run("queue create billing", "queue create audit --topic dlq.billing")
+    commands = keep_expired_of_billing(broker, run, "billing", options=options)
+    topics = "billing", "dlq.billing", "dlq.audit"
+    assert commands == [f"config delete topic:{one} retention.ms" for one in topics]
+
+
+@ci
+def test_no_command_of_a_second_keeping_lifts_a_limit(broker, admin, run):
+    run("queue create billing", "queue create other --dead-letter-topic dlq.billing")
+    put(broker, "other", b"waiting")
+    keep_expired_of_billing(broker, run, "billing other")
+    wait_until(lambda: own_retention_days(admin, "dlq.billing") == -1, 20, "the raised limit")
+    said = run("restore --topic other --keep-expired")
+    assert commands_in(said) == ["config delete topic:other retention.ms"]
+
+
+@ci
+def test_after_the_keeping_a_topic_has_the_restored_default_of_its_cluster(broker, run):
+    run("config set cluster log.retention.ms=1d", "topic create t")
+    put(broker, "t", b"old")
+    run("save")
+    with BrokerThread(grpc=True, settings=SETTINGS) as new:
+        new.advance_clock(2 * 86_400)
+        assert commands_in(run("restore --keep-expired", at=new)) == ["config delete topic:t retention.ms"]
+
+
+@ci
+def test_the_records_of_a_tiered_topic_without_uploads_can_be_kept(run, tmp_path_factory):
+    store = {"odradek.remote.storage.url": str(tmp_path_factory.mktemp("store"))}
+    configs = {"remote.storage.enable": "true", "remote.log.copy.disable": "true"}
+    configs |= {"retention.ms": str(DAY_MS), "local.retention.ms": str(DAY_MS)}
+    with BrokerThread(grpc=True, settings=SETTINGS | store) as tiered, tiered.admin() as admin:
+        put(tiered, tiered.create_topic("t", 1, configs), b"old")
+        run("save", "topic delete t", at=tiered)
+        tiered.advance_clock(2 * 86_400)
+        said = run("restore --topic t --keep-expired", at=tiered)
+        assert len(tiered.records("t")) == 1
+        run(*commands_in(said), at=tiered)
+        assert admin.get_topic("t").configs == configs
 
 
 @ci
