@@ -1,5 +1,6 @@
 """Three nodes of an earlier commit are upgraded one by one while clients work. The tests need git's history."""
 
+import socket
 from contextlib import closing
 from functools import partial
 from http.client import HTTPConnection
@@ -274,7 +275,12 @@ def test_a_restore_raises_leader_epochs_once_the_last_node_is_upgraded(cluster, 
 @pytest.mark.long
 @pytest.mark.parametrize("commit", [RELEASES["0.4.0"]])
 def test_sqs_sns_and_access_keys_wait_for_the_last_node(cluster):
-    address = f"{HOST}:{free_port()}"
+    def is_listening():
+        with socket.socket() as probe:
+            return probe.connect_ex((HOST, port)) == 0
+
+    port = free_port()
+    address = f"{HOST}:{port}"
     sqs = aws_client("sqs", f"http://{address}")
     sns = aws_client("sns", f"http://{address}")
     cluster.nodes[1].configure({"odradek.aws.listener": address, "delegation.token.secret.key": "secret"})
@@ -284,6 +290,7 @@ def test_sqs_sns_and_access_keys_wait_for_the_last_node(cluster):
         cluster.stop(node)
         server.flavour = OdradekFromFile()
         cluster.start([node])
+        wait_until(is_listening, 60, "the port for SQS, which opens after Kafka's")
         with sync.Admin(grpc_address(cluster)) as admin:
             for create in (
                 partial(sqs.create_queue, QueueName="jobs"),
