@@ -23,14 +23,17 @@ def undoing_commands(
     settings: Mapping[str, Mapping[str, str]],
     lifted: Mapping[str, Set[str]],
 ) -> Iterator[str]:
-    """Yield the commands in the order in which they must run.
+    """Yield the commands in the order in which they must run, with a comment in place of one that is unknown.
 
     `target` is the cluster before the restore. `settings` has what each restored topic has of its own if nothing is
     lifted, and `lifted` has the names of the lifted settings."""
     own = {topic.name: topic.configs for topic in target.topics} | dict(settings)
     for topic, limits in _with_raised(lifted, _dead_letter_topics(plan, target)).items():
         if topic in own:
-            yield from _commands(topic, own[topic], limits)
+            # Without uploads, a local limit must equal the total one, so it can only come back after that.
+            local = {name for name in limits if name.startswith("local.")}
+            yield from _commands(topic, own[topic], limits - local)
+            yield from _commands(topic, own[topic], local)
 
 
 def _dead_letter_topics(plan: RestorePlan, target: ClusterSnapshot) -> dict[str, set[str]]:
@@ -74,7 +77,9 @@ def _commands(topic: str, own: Mapping[str, str], limits: Set[str]) -> Iterator[
     """Yield the commands after which the topic has these limits as in `own`."""
     if deleted := sorted(limits - own.keys()):
         yield shlex.join(["odradek", "config", "delete", f"topic:{topic}", *deleted])
-    # An earlier restore may have caused a dead-letter topic's -1, and has printed the value that it had before.
-    limited = [name for name in sorted(limits & own.keys()) if own[name] != UNLIMITED]
-    if values := [f"{name}={own[name]}" for name in limited]:
+    unlimited = {name for name in limits if own.get(name) == UNLIMITED}
+    if values := [f"{name}={own[name]}" for name in sorted((limits - unlimited) & own.keys())]:
         yield shlex.join(["odradek", "config", "set", f"topic:{topic}", *values])
+    # An earlier restore may have caused a dead-letter topic's -1, and has printed the value that it had before.
+    for name in sorted(unlimited):
+        yield f"# {topic} has no limit for {name}: if an earlier restore lifted it, now run its command for {topic}"

@@ -413,6 +413,7 @@ def test_no_command_of_a_second_keeping_lifts_a_limit(broker, admin, run):
     wait_until(lambda: own_retention_days(admin, "dlq.billing") == -1, 20, "the raised limit")
     said = run("restore --topic other --keep-expired")
     assert commands_in(said) == ["config delete topic:other retention.ms"]
+    assert "# dlq.billing has no limit for retention.ms: if an earlier restore lifted it" in said
 
 
 @ci
@@ -426,10 +427,21 @@ def test_after_the_keeping_a_topic_has_the_restored_default_of_its_cluster(broke
 
 
 @ci
-def test_the_records_of_a_tiered_topic_without_uploads_can_be_kept(run, tmp_path_factory):
+@pytest.mark.parametrize(
+    ("of_cluster", "of_topic"),
+    [
+        ([], ["retention.ms", "local.retention.ms"]),
+        (["log.local.retention.ms"], ["retention.ms"]),
+        (["log.retention.ms"], ["local.retention.ms"]),
+    ],
+)
+def test_the_records_of_a_tiered_topic_without_uploads_can_be_kept(
+    run, tmp_path_factory, of_cluster, of_topic
+):
     store = {"odradek.remote.storage.url": str(tmp_path_factory.mktemp("store"))}
+    store |= dict.fromkeys(of_cluster, DAY_MS)
     configs = {"remote.storage.enable": "true", "remote.log.copy.disable": "true"}
-    configs |= {"retention.ms": str(DAY_MS), "local.retention.ms": str(DAY_MS)}
+    configs |= dict.fromkeys(of_topic, str(DAY_MS))
     with BrokerThread(grpc=True, settings=SETTINGS | store) as tiered, tiered.admin() as admin:
         put(tiered, tiered.create_topic("t", 1, configs), b"old")
         run("save", "topic delete t", at=tiered)
