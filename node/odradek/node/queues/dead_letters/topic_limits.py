@@ -3,6 +3,9 @@
 A limit is never lowered, since that would delete dead letters. A value that a user has set stays. Such a value is one
 that is not noted as inherited, and that no topic of those queues has.
 
+A topic that is raised to no limit keeps the note of its last limit. So it follows its queue again once it gets that
+limit back, as after `odradek backup restore --keep-expired`.
+
 It runs on controllers, which alone have all coordinator shards, and so know the topics of every queue. Only the active
 one changes configs.
 """
@@ -36,6 +39,7 @@ _AGAIN_MS: Final = 2_000
 _QUEUES_PER_MS: Final = 10
 """A check is put off by a millisecond for so many queues. It reads all of them, and so should serve many changes."""
 _NOTES_AT_ONCE_MAX: Final = 1_000
+_UNLIMITED: Final = "-1"
 _INHERITED: Final = (97, "")
 """The resource whose configs note the inherited limits, by topic id and name. No request can name its type."""
 
@@ -55,7 +59,7 @@ def higher_limits(dead_letters: LogConfig, *topics: LogConfig) -> dict[str, str]
     higher = {}
     for name, limit in _limits(dead_letters).items():
         if (highest := max(_limits(topic)[name] for topic in topics)) > limit:
-            higher[name] = str(-1 if highest == NEVER else highest)
+            higher[name] = _UNLIMITED if highest == NEVER else str(highest)
     return higher
 
 
@@ -191,14 +195,22 @@ class DeadLetterLimits:
         of_sources -= _limits(self._configs.node(image).topic_defaults).items()  # only a user sets a default
         dead_letters = config_of(image, topic.name)
         own = image.config(ResourceType.TOPIC, topic.name)
+        # The end of a restore also gives a topic its limits, which is no choice of a user.
+        was_restoring = bool(config_of(before, topic.name).restore_id)
+        own_before = {} if was_restoring else before.config(ResourceType.TOPIC, topic.name)
         noted = image.config(*_INHERITED)
         higher = higher_limits(dead_letters, *source_configs)
         for name, limit in _limits(dead_letters).items():
             key = _key(topic, name)
-            is_users_choice = own.get(name) not in (None, noted.get(key)) and (name, limit) not in of_sources
+            inherited = noted.get(key)
+            if inherited is not None and own_before.get(name) == higher.get(name) == _UNLIMITED:
+                # A user has limited it while a queue's topic has no limit, perhaps to the noted value.
+                inherited = None
+                notes[key] = None
+            is_users_choice = own.get(name) not in (None, inherited) and (name, limit) not in of_sources
             if is_users_choice:
                 higher.pop(name, None)
-            elif (value := higher.get(name, own.get(name))) != noted.get(key):
+            elif (value := higher.get(name, own.get(name))) not in (inherited, _UNLIMITED):
                 notes[key] = value
         return higher
 

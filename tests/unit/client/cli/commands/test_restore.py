@@ -345,6 +345,10 @@ def own_retention_days(admin, topic):
     return retention_ms and int(retention_ms) // DAY_MS
 
 
+def wait_for_dead_letter_days(admin, days):
+    wait_until(lambda: own_retention_days(admin, "dlq.billing") == days, 20, f"{days} days")
+
+
 def commands_in(said):
     return re.findall(r"odradek (config .+)", said)
 
@@ -364,16 +368,33 @@ def keep_expired_of_billing(broker, run, deleted="billing dlq.billing", meanwhil
 @pytest.mark.parametrize("deleted", ["billing", "billing dlq.billing"])
 @pytest.mark.parametrize("days", [None, 1, 30])
 def test_after_the_keeping_a_dead_letter_topic_follows_its_queue_as_before(broker, admin, run, deleted, days):
-    def wait_for_days(expected):
-        wait_until(lambda: own_retention_days(admin, "dlq.billing") == expected, 20, f"{expected} days")
-
     run("topic create billing" + (f" -c retention.ms={days}d" if days else ""), "queue create billing")
     commands = keep_expired_of_billing(broker, run, deleted)
-    wait_for_days(-1)
+    wait_for_dead_letter_days(admin, -1)
     run(*commands)
     assert [own_retention_days(admin, one) for one in ("billing", "dlq.billing")] == [days, days]
     run("config set topic:billing retention.ms=200d")
-    wait_for_days(200)
+    wait_for_dead_letter_days(admin, 200)
+
+
+@ci
+def test_after_the_keeping_a_dead_letter_topic_follows_a_new_retention_of_its_queue(broker, admin, run):
+    run("topic create billing -c retention.ms=10d", "queue create billing")
+    commands = keep_expired_of_billing(broker, run, "billing", options="-c retention.ms=30d")
+    wait_for_dead_letter_days(admin, -1)
+    run(*commands)
+    wait_for_dead_letter_days(admin, 30)
+
+
+@ci
+def test_after_the_keeping_a_dead_letter_topic_follows_a_queue_that_keeps_less(broker, admin, run):
+    run("queue create billing", "config set topic:billing retention.ms=50d")
+    wait_for_dead_letter_days(admin, 50)
+    run("config set topic:billing retention.ms=10d")
+    commands = keep_expired_of_billing(broker, run)
+    wait_for_dead_letter_days(admin, -1)
+    run(*commands, "config set topic:billing retention.ms=200d")
+    wait_for_dead_letter_days(admin, 200)
 
 
 @ci
@@ -410,7 +431,7 @@ def test_no_command_of_a_second_keeping_lifts_a_limit(broker, admin, run):
     run("queue create billing", "queue create other --dead-letter-topic dlq.billing")
     put(broker, "other", b"waiting")
     keep_expired_of_billing(broker, run, "billing other")
-    wait_until(lambda: own_retention_days(admin, "dlq.billing") == -1, 20, "the raised limit")
+    wait_for_dead_letter_days(admin, -1)
     said = run("restore --topic other --keep-expired")
     assert commands_in(said) == ["config delete topic:other retention.ms"]
     assert "# dlq.billing has no limit for retention.ms: if an earlier restore lifted it" in said

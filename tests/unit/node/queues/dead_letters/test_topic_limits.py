@@ -47,6 +47,29 @@ async def test_the_retention_follows_upwards_until_a_user_sets_it(node):
     assert [await retain(node, "dlq.q", 20), await retain(node, "t", -1)] == [20, 20]
 
 
+@pytest.mark.parametrize(("queue_days", "expected_days"), [(10, 20), (30, 30)])
+@on_node
+async def test_it_follows_again_when_both_get_a_limit_back(node, queue_days, expected_days):
+    await retain(node, "t", 20)
+    await Queue(node.services).create(topic="t")
+    await asyncio.sleep(3)
+    assert await retain(node, "t", -1) == -1
+    assert await retain(node, "t", queue_days) == -1
+    assert await retain(node, "dlq.q", 20) == expected_days
+    assert await retain(node, "t", 40) == 40
+
+
+@on_node
+async def test_a_user_can_give_it_its_last_limit_while_the_queue_has_none(node):
+    await retain(node, "t", 20)
+    await Queue(node.services).create(topic="t")
+    await asyncio.sleep(3)
+    assert await retain(node, "t", -1) == -1
+    await asyncio.sleep(3)
+    assert await retain(node, "dlq.q", 20) == 20
+    assert [await retain(node, "t", days) for days in (40, -1)] == [20, 20]
+
+
 @on_node
 async def test_an_older_one_that_queues_share_gets_the_longest_retention(node):
     await node.create("dlq.q", 1)
