@@ -204,14 +204,15 @@ class DeadLetterLimits:
             key = _key(topic, name)
             inherited = noted.get(key)
             if inherited is not None and own_before.get(name) == higher.get(name) == _UNLIMITED:
-                # A user has limited it while a queue's topic has no limit, perhaps to the noted value.
+                # It had no limit, and would be raised to none again. So a user has just given it a limit, which
+                # must stay even if it is the noted one.
                 inherited = None
                 notes[key] = None
             is_users_choice = own.get(name) not in (None, inherited) and (name, limit) not in of_sources
             if is_users_choice:
                 higher.pop(name, None)
             elif (value := higher.get(name, own.get(name))) not in (inherited, _UNLIMITED):
-                notes[key] = value
+                notes[key] = value  # never -1, so that the last limit stays noted
         return higher
 
     def _topics_by_dead_letter_topic(self, image: MetadataImage) -> Steps[dict[str, list[str]]]:
