@@ -192,19 +192,26 @@ async def moved_leader(stage):
 @row("Moved coordinator")
 async def moved_coordinator(stage):
     """The node that stops has the coordinator of one group, the stream of another, and both of a third."""
+    offsets = range(100)
+
+    async def reader_at(node):
+        # A commit beyond the log's end would cause a reset on the next stream, which then replaces the offset.
+        await stage.write(*[b"a" for _ in offsets])
+        return await stage.reader(node=node)
+
     victim = await stage.create_with_group()
-    readers = [await stage.reader(node=victim)]
+    readers = [await reader_at(victim)]
     while await stage.create_with_group() != victim:
         pass
-    readers.append(await stage.reader(node=victim % len(NODES) + 1))
+    readers.append(await reader_at(victim % len(NODES) + 1))
     for _ in range(2 * SHARDS):  # one node may lead all shards
         if await stage.create_with_group() != victim:
             break
-    readers.append(await stage.reader(node=victim))
+    readers.append(await reader_at(victim))
     stopping = asyncio.create_task(stage.stop(victim))
 
     async def keep_committing(reader):
-        for offset in itertools.count():
+        for offset in itertools.cycle(offsets):
             is_last = stopping.done()
             assert await reader.commit(offset) == ""
             if is_last:
