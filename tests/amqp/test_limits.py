@@ -199,4 +199,4 @@ def test_temporary_queues_leave_nothing(tmp_path):
         grown = objects_after(10_000) - before
     # Raft's log and the order of requests have limits of their own.
     ours = {name: more for name, more in grown.items() if name.startswith("odradek.") and more > 50}
-    assert not [(name, more) for name, more in ours.items() if not name.endswith((".Entry", ".Stamp"))]
+    assert not [(name, more) for name, more in ours.items() if not name.endswith((".Entry", "._LastChange"))]
