@@ -84,7 +84,7 @@ def test_the_reader_of_a_page_gets_going(page: str) -> None:
 @pytest.mark.timeout(600)
 def test_the_guides_work_one_after_another_on_one_node() -> None:
     first = "docs/use/queues.md"  # it shows a list of all queues
-    others = [page for page in PAGES if page.startswith("docs/use/") and page != first]
+    others = [page for page in FOLLOWED if page.startswith("docs/use/") and page != first]
     command = [sys.executable, "-m", "tests.docs.follow", first, *others]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=580, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
