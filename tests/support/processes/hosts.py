@@ -10,7 +10,6 @@ import contextlib
 import json
 import os
 import re
-import select
 import signal
 import tempfile
 from collections.abc import Mapping
@@ -25,6 +24,15 @@ from odradek.testing import BrokerThread
 from odradek.testing.broker import DEFAULTS, settings_as_text
 
 _START_LINE = "Try it"
+
+
+def _has_ended(pid):
+    """Whether a process is gone, or a zombie without other threads. conda-forge's Python has no `os.pidfd_open`."""
+    try:
+        status = Path(f"/proc/{pid}/status").read_text()
+    except (FileNotFoundError, ProcessLookupError):
+        return True
+    return "\nState:\tZ" in status and "\nThreads:\t1\n" in status
 
 
 class Host(Server):
@@ -58,19 +66,13 @@ class Host(Server):
 
     def kill(self):
         """Kill all processes at once. Those that only lose their supervisor keep their ports for a moment."""
-        with contextlib.ExitStack() as stack:
-            is_running = self.process is not None and self.process.poll() is None
-            children = [pid for pid in self.node_pids if pid != self.pid] if is_running else []
-            handles = []
-            for pid in children:
-                with contextlib.suppress(ProcessLookupError):  # it has ended already
-                    handle = os.pidfd_open(pid)
-                    stack.callback(os.close, handle)
-                    signal.pidfd_send_signal(handle, signal.SIGKILL)
-                    handles.append(handle)
-            super().kill()
-            for handle in handles:
-                select.select([handle], [], [])
+        is_running = self.process is not None and self.process.poll() is None
+        children = [pid for pid in self.node_pids if pid != self.pid] if is_running else []
+        for pid in children:
+            with contextlib.suppress(ProcessLookupError):  # it has ended already
+                os.kill(pid, signal.SIGKILL)
+        super().kill()
+        wait_until(lambda: all(map(_has_ended, children)), 60, "the end of the host's processes")
 
     def resident_bytes(self):
         pages = sum(int(Path(f"/proc/{pid}/statm").read_text().split()[1]) for pid in self.node_pids)
