@@ -13,6 +13,7 @@ from typing import Any, Final
 from tests.sim.administering import elect, reassign
 from tests.sim.amqp.client import PORT as AMQP_PORT
 from tests.sim.client import Client
+from tests.sim.clocks import WallClock
 from tests.sim.cluster import Cluster, Node
 from tests.sim.disk import DiskHealth
 from tests.sim.history import History
@@ -27,6 +28,8 @@ from tests.sim.simulation import Simulation
 from tests.sim.wal_watch import WalWatch
 
 from odradek.client.consumer import queue_state
+from odradek.node.api.aws import messages as http_messages
+from odradek.node.aws.messages import message as aws_message
 from odradek.node.quorum.quorum import METADATA_GROUP
 
 _KINDS: Final[dict[str, type[Lane]]] = {
@@ -85,6 +88,9 @@ class SickWorld(Simulation):
         self.invariants.wal = WalWatch(self.cluster.nodes)
         self.patches.setattr(queue_state.log, "disabled", True)
         self.patches.setattr(queue_state, "steady_ms", lambda: self.scheduler.now_ms)
+        # The `Date` header and the ids of SQS messages are part of the trace.
+        self.patches.setattr(http_messages, "wall_ms", WallClock(self.scheduler).now_ms)
+        self.patches.setattr(aws_message, "urandom", self.new_random("message ids").randbytes)
 
     def _is_patient(self, place: str) -> bool:
         return self.random.random() < 0.5 if place == "peer" else place == "patient"
