@@ -34,7 +34,7 @@ from tests.sim.disk import DiskHealth
 from tests.sim.queues.sharing import align_clocks
 
 from odradek.node.queues.publishing import writer
-from odradek.node.queues.upkeep import unused
+from odradek.node.queues.upkeep import trimming, unused
 
 if TYPE_CHECKING:
     from tests.sim.world import World
@@ -48,6 +48,8 @@ _PATIENCE_S = 75
 """More than a fetch waits at a leader, and the lease of the locks that it may take for nobody."""
 _WRITE_TIMEOUT_S = 3.0
 _AUTO_DELETE_MS = 3_000
+_SMALL_LOG_WAIT_MS = 30_000
+"""All logs of a run count as small. In production they are trimmed after five minutes, which no run lasts."""
 _SHORT_SESSIONS = {"group.share.min.session.timeout.ms": "10000", "group.share.session.timeout.ms": "10000"}
 """The group of a deleted queue stays until the session of a consumer that was lost with its node has ended."""
 
@@ -68,6 +70,7 @@ class AmqpLoad:
         # In production these two are 30 s, which no fault of a run would outlast.
         world.patches.setattr(writer, "WRITE_TIMEOUT_S", _WRITE_TIMEOUT_S)
         world.patches.setattr(unused, "CONSUMERS_WAIT_MS", _AUTO_DELETE_MS)
+        world.patches.setattr(trimming, "SMALL_LOG_WAIT_MS", _SMALL_LOG_WAIT_MS)
         if not world.nemesis.is_calm:
             world.nemesis.kinds.append(self.strike_amqp_leader)
 
