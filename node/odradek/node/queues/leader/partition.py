@@ -133,6 +133,7 @@ class SharePartition:
         "has_portions",
         "has_priorities",
         "hosted",
+        "is_found_again",
         "key",
         "leader_epoch",
         "length",
@@ -190,6 +191,8 @@ class SharePartition:
         )
         self.queue: ShareQueue | None = None
         """None until the state is loaded, and after `close`."""
+        self.is_found_again = False
+        """Whether a request has come for it since its last load was sent: see `on_group_missing`."""
         self.ordering: Ordering | None = None
         """Only an ordered queue has it, while it is loaded."""
         self.length: Length | None = None
@@ -439,6 +442,7 @@ class SharePartition:
         now_ms = self.timer.monotonic_ms()
         if self.queue is not None:
             return self.ownership.next_write_or_check(self.queue, self.log.last, now_ms)
+        self.is_found_again = False
         owner = self.ports.random.getrandbits(62) + 1
         topic = self.ports.image().topics_by_id.get(self.partition.topic_id)
         partition_count = 0 if topic is None else len(topic.partitions)
@@ -470,6 +474,13 @@ class SharePartition:
     def on_stalled(self) -> None:
         """Fail what waits for the coordinator, because that has not answered for some time."""
         self._fail_callbacks(ErrorCode.COORDINATOR_NOT_AVAILABLE)
+
+    def on_group_missing(self) -> None:
+        """Close, or repeat the load for a request that came after it: its sender may have just created the group."""
+        if self.queue is None and self.is_found_again:
+            self.request_store(self)
+        else:
+            self.close(ErrorCode.GROUP_ID_NOT_FOUND)
 
     def on_fenced(self) -> None:
         """Drop the state, because it was reset or has another owner. Load it again if a fetch wants it."""

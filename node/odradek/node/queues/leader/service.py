@@ -70,6 +70,7 @@ class ShareService:
     def find(self, group_id: str, key: PartitionId) -> Steps[SharePartition]:
         """Return a share partition, and begin to load it if necessary. Raises ShareError."""
         if (found := self.loaded(group_id, key)) is not None:
+            found.is_found_again = True
             return found
         topic_id, index = key
         topic = self.ports.image().topics_by_id.get(topic_id)

@@ -233,7 +233,11 @@ class ShardWriter:
         for partitions, group in zip(sent, groups, strict=True):
             for at, partition in enumerate(partitions):
                 try:
-                    if partition.error or group.error_code:
+                    if partition.error:
+                        pass  # it was closed meanwhile
+                    elif group.error_code == ErrorCode.GROUP_ID_NOT_FOUND:
+                        partition.on_group_missing()
+                    elif group.error_code:
                         partition.close(ErrorCode(group.error_code))
                     elif not (outcome := group.outcomes[at]).is_owner:
                         partition.on_fenced()
