@@ -49,7 +49,7 @@ _PATIENCE_S = 75
 _WRITE_TIMEOUT_S = 3.0
 _AUTO_DELETE_MS = 3_000
 _SMALL_LOG_WAIT_MS = 30_000
-"""All logs of a run count as small. In production they are trimmed after five minutes, which no run lasts."""
+"""All logs of a run count as small. In production a small log waits five minutes, longer than any run."""
 _SHORT_SESSIONS = {"group.share.min.session.timeout.ms": "10000", "group.share.session.timeout.ms": "10000"}
 """The group of a deleted queue stays until the session of a consumer that was lost with its node has ended."""
 
