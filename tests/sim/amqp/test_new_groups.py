@@ -61,3 +61,12 @@ def test_a_consumer_gets_past_a_load_from_before_its_join(stage, client):
     stage.wait(10 * RESPONSE_S)
     assert not client.is_cancelled
     assert [one.body for one in client.deliveries] == [b"reply"]
+
+
+def test_later_requests_do_not_keep_an_earlier_one_from_learning_that_the_group_is_missing(stage, client):
+    declaration = client.begin("Queue.Declare", queue="brief", passive=True)
+    for _ in range(20):
+        begin_load(stage)
+        stage.wait(RESPONSE_S / 2)
+    assert declaration.done()
+    assert declaration.result().name == "Queue.DeclareOk"

@@ -141,9 +141,13 @@ class Ownership:
         self._confirmed_ms = now_ms
         if self.delivery_bound is not None:
             self.delivery_bound.on_stored()
-        confirmed = self._sent
+        return self.take_sent()
+
+    def take_sent(self) -> list[OnConfirmed]:
+        """Remove and return the callbacks that wait for the update in flight."""
+        callbacks = self._sent
         self._sent = []
-        return confirmed
+        return callbacks
 
     def on_checked(self, now_ms: int) -> None:
         """Note that the coordinator has confirmed the owner at this moment, without an update."""

@@ -192,7 +192,7 @@ class SharePartition:
         self.queue: ShareQueue | None = None
         """None until the state is loaded, and after `close`."""
         self.is_found_again = False
-        """Whether a request has come for it since its last load was sent: see `on_group_missing`."""
+        """Whether `ShareService.find` has returned it since its last load was sent: see `on_group_missing`."""
         self.ordering: Ordering | None = None
         """Only an ordered queue has it, while it is loaded."""
         self.length: Length | None = None
@@ -476,11 +476,15 @@ class SharePartition:
         self._fail_callbacks(ErrorCode.COORDINATOR_NOT_AVAILABLE)
 
     def on_group_missing(self) -> None:
-        """Close, or repeat the load for a request that came after it: its sender may have just created the group."""
-        if self.queue is None and self.is_found_again:
-            self.request_store(self)
-        else:
+        """Close, unless requests have come while the load was in flight. Their senders may have just created the
+        group, so the load is repeated for them. The earlier requests fail at once, or they could wait without end."""
+        is_load_outdated = self.queue is None and self.is_found_again
+        if not is_load_outdated:
             self.close(ErrorCode.GROUP_ID_NOT_FOUND)
+            return
+        self.request_store(self)
+        for on_done in self.ownership.take_sent():
+            on_done(ErrorCode.GROUP_ID_NOT_FOUND, self.key)
 
     def on_fenced(self) -> None:
         """Drop the state, because it was reset or has another owner. Load it again if a fetch wants it."""

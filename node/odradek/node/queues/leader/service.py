@@ -88,7 +88,8 @@ class ShareService:
             raise ShareError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if partition.log.is_offline:
             raise ShareError(ErrorCode.KAFKA_STORAGE_ERROR)
-        if (found := self.loaded(group_id, key)) is not None:  # by another request, during a pause
+        # Another request may have opened it during a pause. Its load is then later than this request.
+        if (found := self.loaded(group_id, key)) is not None:
             return found
         if group_id not in self.groups:
             self.groups[group_id] = self._new_group(group_id)
