@@ -476,8 +476,10 @@ class SharePartition:
         self._fail_callbacks(ErrorCode.COORDINATOR_NOT_AVAILABLE)
 
     def on_group_missing(self) -> None:
-        """Close, unless requests have come while the load was in flight. Their senders may have just created the
-        group, so the load is repeated for them. The earlier requests fail at once, or they could wait without end."""
+        """Close, unless the state is not loaded and a request has come since the load was sent.
+
+        Its sender may have just created the group, so the load is repeated. The callbacks of the answered load still
+        fail, because their senders create the group only after that answer. Parked waiters stay."""
         is_load_outdated = self.queue is None and self.is_found_again
         if not is_load_outdated:
             self.close(ErrorCode.GROUP_ID_NOT_FOUND)

@@ -88,7 +88,7 @@ class ShareService:
             raise ShareError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         if partition.log.is_offline:
             raise ShareError(ErrorCode.KAFKA_STORAGE_ERROR)
-        # Another request may have opened it during a pause. Its load is then later than this request.
+        # Another request may have opened it during a pause. That load began after this request, and needs no repeat.
         if (found := self.loaded(group_id, key)) is not None:
             return found
         if group_id not in self.groups:
