@@ -87,6 +87,13 @@ def test_without_dead_letters_the_oldest_messages_are_counted_as_discarded(stage
     assert counts(stage).discards == {"length_limit": 2}
 
 
+def test_the_limit_applies_at_once_if_a_get_has_loaded_the_queue(stage, client):
+    client.declare("q", {"x-max-length": 5})
+    assert client.get("q") is None
+    confirmed(stage, client, range(7))
+    assert taken(client) == [2, 3, 4, 5, 6]
+
+
 def test_the_highest_priority_is_dropped_first(stage, client):
     client.declare("q", {"x-max-length": 2, "x-max-priority": 5} | dead_letters_to("dead"))
     for number, priority in enumerate([1, 5, 0, 3]):

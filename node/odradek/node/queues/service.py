@@ -129,7 +129,7 @@ class QueueService:
             send_copies=lambda copies, is_dead: self.sender.send(copies, is_dead=is_dead),
             on_state_written=lambda group_id: self.upkeep.on_state_written(group_id),
             on_use=lambda group_id: self.upkeep.declared.on_use(group_id, has_left=False),
-            add_length=lambda group_id, key, is_new: self.limits.add_length(group_id, key, is_new),
+            add_length=lambda group_id, key, awaits: self.limits.add_length(group_id, key, awaits),
         )
 
     def new_id(self) -> str:

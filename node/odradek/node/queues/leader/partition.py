@@ -251,7 +251,7 @@ class SharePartition:
         before = queue.settings
         queue.settings = settings
         if not before.counts_like(settings):
-            self._count_length(is_just_loaded=False)
+            self._count_length(awaits_consumers=False)
         if before.bindings != settings.bindings:
             slices.spawn(self._count_unbound(queue, before))
         if before.is_ordered == settings.is_ordered and before.reads_committed == settings.reads_committed:
@@ -272,14 +272,14 @@ class SharePartition:
         if self.queue is queue and queue.is_changed:
             self.write_soon()
 
-    def _count_length(self, *, is_just_loaded: bool) -> None:
+    def _count_length(self, *, awaits_consumers: bool) -> None:
         """Begin the count for the length limit anew, or end it."""
         if self.length is not None:
             self.length.close()
             self.length = None
         limit = self.settings.length_limit
         if self.queue is not None and limit is not None and self.partition.topic in limit.topics:
-            self.ports.add_length(self.group_id, self.key, is_just_loaded)
+            self.ports.add_length(self.group_id, self.key, awaits_consumers)
 
     def _stop_ordering(self) -> None:
         if self.ordering is not None:
@@ -301,6 +301,7 @@ class SharePartition:
         if self.settings.is_ordered:
             self.ordering = Ordering(queue, self.partition, self.serve_soon, self.write_soon)
         self.ownership.on_loaded(queue, self.timer.monotonic_ms(), is_alone=ports.lease.is_alone)
+        had_consumers = queue.progress.has_hosted_members  # before it includes this leader's own
         self.hosted.on_loaded(queue, self.partition.replica.log_end_offset)
         # A leader of release 0.4.0 may deliver beyond a stored delivery bound, without a write that removes it.
         if self.settings.kind.flags_redeliveries and ports.image().data_level >= DELIVERY_BOUND_LEVEL:
@@ -309,7 +310,7 @@ class SharePartition:
         self.hosted.restart_locks(queue, self.lock_timer.monotonic_ms())
         self.schedule_unlock(queue)
         self.dead_letters.write_soon(queue)
-        self._count_length(is_just_loaded=True)
+        self._count_length(awaits_consumers=had_consumers)
         if queue.is_changed:
             self.verify()
         else:
@@ -328,7 +329,7 @@ class SharePartition:
             self.dead_letters.stop()
         self.queue = None
         self._stop_ordering()
-        self._count_length(is_just_loaded=False)
+        self._count_length(awaits_consumers=False)
         self.empty_until_ms = 0
         self.ownership.on_lost()
         self.timer.cancel()
@@ -493,7 +494,7 @@ class SharePartition:
         is_wanted = self.queue is not None and (self.pauses or self.fetches or self.watchers)
         self.queue = None
         self._stop_ordering()
-        self._count_length(is_just_loaded=False)
+        self._count_length(awaits_consumers=False)
         self.ownership.on_lost()
         if not is_wanted:
             self.close(ErrorCode.NOT_LEADER_OR_FOLLOWER)

@@ -39,4 +39,5 @@ class SharePorts(CallPorts):
     on_use: Callable[[str], Awaitable[None]]
     """Takes the id of a group when a client that is no member has asked for a record."""
     add_length: Callable[[str, tuple[bytes, int], bool], None]
-    """Gives a share partition its `length`. It takes the group, the partition, and whether that was just loaded."""
+    """Gives a share partition its `length`. It takes the group, the partition, and whether the consumers of a
+    previous leader may return."""

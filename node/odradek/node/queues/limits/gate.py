@@ -80,13 +80,13 @@ class LimitGate:
 
     # -- the lengths of the queues
 
-    def add_length(self, group_id: str, key: PartitionId, is_new_leader: bool) -> None:
+    def add_length(self, group_id: str, key: PartitionId, awaits_consumers: bool) -> None:
         """Begin to count the messages of a share partition that is loaded, and has a limit."""
         share = self._shares.groups[group_id].partitions[key]
         limit = share.settings.length_limit
         assert limit is not None and share.length is None, share
         sessions = self._shares.sessions
-        share.length = QueueLength(share, limit, sessions, self.overflows, is_new_leader=is_new_leader)
+        share.length = QueueLength(share, limit, sessions, self.overflows, awaits_consumers=awaits_consumers)
         share.length.check_soon()
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:

@@ -66,7 +66,7 @@ class QueueLength:
         sessions: ShareSessions,
         overflows: Overflows,
         *,
-        is_new_leader: bool,
+        awaits_consumers: bool,
     ) -> None:
         assert share.queue is not None, share
         self.limit = limit
@@ -83,11 +83,7 @@ class QueueLength:
         self._work: Wait | None = None
         """Ends with the check that is under way."""
         self._consumers_known_ms = 0
-        if (
-            is_new_leader
-            and self.queue.progress.has_hosted_members
-            and limit.refusing is not Refusing.REST_OF_BATCH
-        ):
+        if awaits_consumers and limit.refusing is not Refusing.REST_OF_BATCH:
             self._consumers_known_ms = share.timer.monotonic_ms() + _RETURN_MS
         self.queue.open.length_counter = self._length_counter
 
