@@ -11,6 +11,7 @@ from tests.sim.amqp.policies import StagedPolicies
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.health.checks import CheckedStage
 
+from odradek.node.queues.consuming.share_member import ShareMember
 from odradek.node.queues.dead_letters import to_exchange
 from odradek.node.queues.limits.log_reading import LogReading
 from odradek.node.queues.publishing.remote import RemoteAppender
@@ -443,6 +444,32 @@ def test_a_consumer_at_another_node_gets_a_whole_burst_also_after_a_failover(ove
         stored = confirmed(stage, client, range(700, 1510))
         assert received(stage, consumer) == list(range(1500))
         assert (stored[-1], taken(client)) == ((1500, [1500]) if overflow else (1509, [1509]))
+
+
+@pytest.mark.ci
+@OVERFLOWS
+@pytest.mark.parametrize("end", ["kill", "stop"])
+def test_a_new_leader_that_a_publish_has_loaded_waits_for_the_consumers(overflow, end, monkeypatch):
+    with three_nodes() as stage:
+        client = StagedClient(stage)
+        client.declare("q", {"x-max-length": 1} | overflow)
+        leader = led_by(stage, "q", 2)
+        consumer = StagedClient(stage, stage.cluster.brokers[2])
+        consumer.consume("q", prefetch=20)
+        confirmed(stage, client, [0])
+        assert received(stage, consumer) == [0]
+        ask = ShareMember.ask
+
+        async def ask_late(*given):
+            await asyncio.sleep(0.5)
+            return await ask(*given)
+
+        monkeypatch.setattr(ShareMember, "ask", ask_late)
+        getattr(leader, end)()
+        stage.until(lambda: stage.partition("amqp.q").leader_id not in (-1, leader.node_id))
+        assert confirmed(stage, client, range(1, 10)) == list(range(1, 10))
+        stage.wait(3)
+        assert received(stage, consumer) == list(range(10))
 
 
 @pytest.mark.ci

@@ -45,7 +45,7 @@ from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.waiters import APPENDED
 from odradek.node.queues.dead_letters.dead_letters import DeadLetters
 from odradek.node.queues.leader import loading
-from odradek.node.queues.leader.handover import LastWrite
+from odradek.node.queues.leader.handover import LastWrite, has_just_taken_over
 from odradek.node.queues.leader.log_view import ShareLogView
 from odradek.node.queues.leader.ordering import Ordering
 from odradek.node.queues.leader.ownership import OnConfirmed, Ownership
@@ -301,7 +301,8 @@ class SharePartition:
         if self.settings.is_ordered:
             self.ordering = Ordering(queue, self.partition, self.serve_soon, self.write_soon)
         self.ownership.on_loaded(queue, self.timer.monotonic_ms(), is_alone=ports.lease.is_alone)
-        had_consumers = queue.progress.has_hosted_members  # before it includes this leader's own
+        # A handover has cleared the stored flag, and the next step replaces it by this leader's own.
+        awaits_consumers = queue.progress.has_hosted_members or has_just_taken_over(self.partition)
         self.hosted.on_loaded(queue, self.partition.replica.log_end_offset)
         # A leader of release 0.4.0 may deliver beyond a stored delivery bound, without a write that removes it.
         if self.settings.kind.flags_redeliveries and ports.image().data_level >= DELIVERY_BOUND_LEVEL:
@@ -310,7 +311,7 @@ class SharePartition:
         self.hosted.restart_locks(queue, self.lock_timer.monotonic_ms())
         self.schedule_unlock(queue)
         self.dead_letters.write_soon(queue)
-        self._count_length(awaits_consumers=had_consumers)
+        self._count_length(awaits_consumers=awaits_consumers)
         if queue.is_changed:
             self.verify()
         else:
