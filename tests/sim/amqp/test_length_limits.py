@@ -448,8 +448,8 @@ def test_a_consumer_at_another_node_gets_a_whole_burst_also_after_a_failover(ove
 
 @pytest.mark.ci
 @OVERFLOWS
-@pytest.mark.parametrize("end", ["kill", "stop"])
-def test_a_new_leader_that_a_publish_has_loaded_waits_for_the_consumers(overflow, end, monkeypatch):
+@pytest.mark.parametrize("change", ["kill", "stop", "one replica less"])
+def test_a_new_leader_that_a_publish_has_loaded_waits_for_the_consumers(overflow, change, monkeypatch):
     with three_nodes() as stage:
         client = StagedClient(stage)
         client.declare("q", {"x-max-length": 1} | overflow)
@@ -465,8 +465,13 @@ def test_a_new_leader_that_a_publish_has_loaded_waits_for_the_consumers(overflow
             return await ask(*given)
 
         monkeypatch.setattr(ShareMember, "ask", ask_late)
-        getattr(leader, end)()
-        stage.until(lambda: stage.partition("amqp.q").leader_id not in (-1, leader.node_id))
+        epoch = stage.partition("amqp.q").leader_epoch
+        if change == "one replica less":  # the same node leads in the next epoch
+            topics = [{"name": "amqp.q", "partitions": [{"replicas": [2, 1]}]}]
+            stage.ask("ALTER_PARTITION_REASSIGNMENTS", topics=topics)
+        else:
+            getattr(leader, change)()
+        stage.until(lambda: stage.partition("amqp.q").leader_epoch > epoch)
         assert confirmed(stage, client, range(1, 10)) == list(range(1, 10))
         stage.wait(3)
         assert received(stage, consumer) == list(range(10))

@@ -53,6 +53,7 @@ class Replica:
         "announced",
         "directories",
         "elected_ms",
+        "epoch_start_ms",
         "epoch_start_offset",
         "followers",
         "has_enough_replicas",
@@ -99,6 +100,8 @@ class Replica:
         self.predecessor = -1
         """The broker that this replica followed until `elected_ms`, or -1."""
         self.elected_ms = 0
+        self.epoch_start_ms = 0
+        """When this replica began to lead in its present epoch. A reassignment begins one without an election."""
         self.epoch_start_offset = 0
         """Where the log ended when this replica became leader. A follower with less cannot be in sync."""
         self.followers: dict[int, FollowerProgress] = {}
@@ -168,6 +171,7 @@ class Replica:
         if is_new:
             self.followers = {}
             self.proposal = None
+            self.epoch_start_ms = now_ms
             self.epoch_start_offset = self.offsets.log_end
         elif image.partition_epoch > self.partition_epoch:
             self.proposal = None

@@ -162,16 +162,11 @@ class Handovers:
         await asyncio.wait([self._asking.add(source, asked, 1, asks_max)])
 
     def _has_running_predecessor(self, partition: LocalPartition) -> bool:
-        broker = self._ports.image().brokers.get(partition.replica.predecessor)
-        if broker is None or not has_just_taken_over(partition):
+        replica = partition.replica
+        broker = self._ports.image().brokers.get(replica.predecessor)
+        if broker is None or after(0) > replica.elected_ms / 1000 + _NEW_LEADER_S:
             return False
         return broker.in_controlled_shutdown or not broker.fenced
-
-
-def has_just_taken_over(partition: LocalPartition) -> bool:
-    """Whether another broker has led a partition until a few seconds ago."""
-    replica = partition.replica
-    return replica.predecessor >= 0 and after(0) <= replica.elected_ms / 1000 + _NEW_LEADER_S
 
 
 async def _send_writes(

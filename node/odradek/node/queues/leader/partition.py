@@ -45,7 +45,7 @@ from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.waiters import APPENDED
 from odradek.node.queues.dead_letters.dead_letters import DeadLetters
 from odradek.node.queues.leader import loading
-from odradek.node.queues.leader.handover import LastWrite, has_just_taken_over
+from odradek.node.queues.leader.handover import LastWrite
 from odradek.node.queues.leader.log_view import ShareLogView
 from odradek.node.queues.leader.ordering import Ordering
 from odradek.node.queues.leader.ownership import OnConfirmed, Ownership
@@ -67,6 +67,8 @@ from odradek.storage.log.retention import NEVER
 
 _IDLE_MS: Final = 300_000
 """A share partition without waiters is unloaded when nobody has used it for this long."""
+_NEW_EPOCH_MS: Final = 5_000
+"""The consumers of a previous leader have found the next one within this time."""
 WRITE_WITHIN_MS: Final = 10_000
 """A change that no member waits for, such as an expiry, is stored after so long."""
 UNLOCK_SLACK_MS: Final = 20
@@ -301,8 +303,8 @@ class SharePartition:
         if self.settings.is_ordered:
             self.ordering = Ordering(queue, self.partition, self.serve_soon, self.write_soon)
         self.ownership.on_loaded(queue, self.timer.monotonic_ms(), is_alone=ports.lease.is_alone)
-        # A handover has cleared the stored flag, and the next step replaces it by this leader's own.
-        awaits_consumers = queue.progress.has_hosted_members or has_just_taken_over(self.partition)
+        # A handover clears `has_hosted_members` although the consumers remain, and `hosted.on_loaded` overwrites it.
+        awaits_consumers = queue.progress.has_hosted_members or self._follows_recent_leader()
         self.hosted.on_loaded(queue, self.partition.replica.log_end_offset)
         # A leader of release 0.4.0 may deliver beyond a stored delivery bound, without a write that removes it.
         if self.settings.kind.flags_redeliveries and ports.image().data_level >= DELIVERY_BOUND_LEVEL:
@@ -316,6 +318,12 @@ class SharePartition:
             self.verify()
         else:
             self.on_stored()
+
+    def _follows_recent_leader(self) -> bool:
+        """Whether an earlier leader epoch has just ended, whose consumers may still be connected to some node."""
+        if self.leader_epoch == 0 or self.ports.lease.is_alone:
+            return False
+        return self.timer.monotonic_ms() < self.partition.replica.epoch_start_ms + _NEW_EPOCH_MS
 
     def close(self, error: ErrorCode) -> None:
         """Drop the state, and fail all that waits for it. Only a `handover` saves the locks that are not stored."""
