@@ -33,7 +33,7 @@ from odradek.v1.record_service_pb2 import ReadRecordsRequest
 from odradek.v1.record_service_pb2_grpc import RecordServiceStub
 
 pytestmark = pytest.mark.timeout(600)
-RELEASES = {"0.3.0": "57c23cc9", "0.4.0": "7fc65c85", "0.5.0": "5a4aa40a"}
+RELEASES = {"0.3.0": "57c23cc9", "0.4.0": "7fc65c85", "0.5.0": "5a4aa40a", "0.6.0": "317a38a7"}
 BEFORE_QUEUES = [
     pytest.param("f31506b", id="0.2.0", marks=pytest.mark.ci),
     pytest.param("a8be4a4b", id="format-8", marks=pytest.mark.long),

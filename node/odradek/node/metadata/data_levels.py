@@ -16,8 +16,8 @@ DATA_VERSION: Final = "odradek.data.version"
 
 # -- open until its release ships
 
-RELEASE_0_6_LEVEL: Final = 23
-"""The level for everything new that release 0.5.0 would misread: the metadata may hold tiered storage."""
+RELEASE_0_7_LEVEL: Final = 24
+"""The level for everything new that release 0.6.0 would misread. Nothing needs it yet, so no node supports it."""
 
 # -- closed: released nodes claim these levels, so nothing new may depend on one. Each says what is allowed from it on.
 
@@ -65,6 +65,8 @@ another cluster. An earlier release would know neither."""
 AWS_LEVEL: Final = 22
 """The metadata may hold SQS's queues, SNS's topics and access keys, and a queue's state may hold messages in
 flight. An earlier release would serve such a queue as one of AMQP."""
+RELEASE_0_6_LEVEL: Final = 23
+"""The metadata may hold tiered storage."""
 
 
 class ReleaseData(NamedTuple):
@@ -81,6 +83,7 @@ RELEASES: Final = {
     "0.4.0": ReleaseData(format=15, level=15),
     "0.5.0": ReleaseData(format=22, level=22),
     "0.6.0": ReleaseData(format=23, level=23),
+    "0.7.0": ReleaseData(format=23, level=23),
 }
 HIGHEST_LEVEL: Final = max(release.level for release in RELEASES.values())
 """The highest level that this node supports, at which a new cluster begins."""
