@@ -68,7 +68,7 @@ from odradek.storage.log.retention import NEVER
 _IDLE_MS: Final = 300_000
 """A share partition without waiters is unloaded when nobody has used it for this long."""
 _NEW_EPOCH_MS: Final = 5_000
-"""The consumers of a previous leader have found the next one within this time."""
+"""A limited queue that is loaded so soon after a leader epoch began waits for its consumers (`limits/length`)."""
 WRITE_WITHIN_MS: Final = 10_000
 """A change that no member waits for, such as an expiry, is stored after so long."""
 UNLOCK_SLACK_MS: Final = 20
