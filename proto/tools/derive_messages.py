@@ -493,6 +493,17 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
     "ShareGroupDescribeResponse.Member": [
         {"name": "IsActive", "type": "bool", "versions": "1+", "taggedVersions": "1+", "tag": 10_000},
     ],
+    # For TerminateTransaction: the request may abort only the transaction that began at this time.
+    "InitProducerIdRequest": [
+        {
+            "name": "ChosenStartMs",
+            "type": "int64",
+            "versions": "2+",
+            "taggedVersions": "2+",
+            "tag": 10_000,
+            "default": "-1",
+        },
+    ],
     "ListTransactionsRequest": [
         {"name": "IncludeShards", "type": "bool", "versions": "0+", "taggedVersions": "0+", "tag": 10_000},
     ],

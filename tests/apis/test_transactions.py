@@ -167,7 +167,9 @@ async def test_terminate_ends_only_an_open_transaction(call, ask, new_topic, new
     described = (await call("GetTransaction", transactional_id=name)).transaction
     assert [one.topic for one in described.partitions] == [topic] and described.has_offsets
 
-    await call("TerminateTransaction", transactional_id=name)
+    earlier = call("TerminateTransaction", transactional_id=name, start_time_ms=described.start_time_ms - 1)
+    assert (await refusal(earlier))[1] == "INVALID_TXN_STATE"
+    await call("TerminateTransaction", transactional_id=name, start_time_ms=described.start_time_ms)
 
     await holds(ask, topic)
     assert (await refusal(end(call, "Abort", transaction)))[1] == "PRODUCER_FENCED"

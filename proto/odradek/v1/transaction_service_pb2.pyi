@@ -144,10 +144,12 @@ class GetTransactionResponse(_message.Message):
 
 class TerminateTransactionRequest(_message.Message):
     def _response(self) -> TerminateTransactionResponse: ...
-    __slots__ = ("transactional_id",)
+    __slots__ = ("transactional_id", "start_time_ms")
     TRANSACTIONAL_ID_FIELD_NUMBER: _ClassVar[int]
+    START_TIME_MS_FIELD_NUMBER: _ClassVar[int]
     transactional_id: str
-    def __init__(self, transactional_id: _Optional[str] = ...) -> None: ...
+    start_time_ms: int
+    def __init__(self, transactional_id: _Optional[str] = ..., start_time_ms: _Optional[int] = ...) -> None: ...
 
 class TerminateTransactionResponse(_message.Message):
     __slots__ = ()

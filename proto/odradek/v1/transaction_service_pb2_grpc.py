@@ -137,9 +137,9 @@ class TransactionServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def TerminateTransaction(self, request, context):
-        """Lets an administrator abort an open transaction and block its producer from further writes. If the producer commits
-        at the same moment, the transaction may be committed instead. Fails with NOT_FOUND for an unknown id. If no
-        transaction is open, the call changes nothing and fails with FAILED_PRECONDITION (INVALID_TXN_STATE).
+        """Lets an administrator abort an open transaction and block its producer from further writes. Fails with NOT_FOUND
+        for an unknown id. If no transaction is open, or the chosen one ends first, the call changes nothing and fails with
+        FAILED_PRECONDITION (INVALID_TXN_STATE).
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

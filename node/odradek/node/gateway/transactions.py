@@ -82,6 +82,14 @@ class TransactionRequests(NamedTuple):
             transactional_id, ProducerIdAndEpoch(given.producer_id, given.producer_epoch), {}
         )
 
+    async def terminate(self, transactional_id: str, timeout_ms: int, start_ms: int) -> None:
+        """Abort the transaction that began at `start_ms`, and fence its producer. It ends no other transaction."""
+        await self._ask(
+            InitProducerIdRequest(
+                transactional_id=transactional_id, transaction_timeout_ms=timeout_ms, chosen_start_ms=start_ms
+            )
+        )
+
     async def send_offsets(
         self,
         transaction: ProducerTransaction,

@@ -116,6 +116,8 @@ class TxnRequest(NamedTuple):
     connection_id: str = ""
     connected_ms: int | None = None
     """When the client's connection was opened, in monotonic ms. None unless it comes straight from a Kafka client."""
+    chosen_start_ms: int = -1
+    """In the InitProducerId of an administrator's abort, the start of the only transaction that it may end."""
 
 
 class Delay(Enum):
@@ -230,7 +232,8 @@ def decide(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
     """Return an id's new state after a request (the same object if unchanged), and an error code or reason to wait."""
     event = request.event
     if event is TxnEvent.INIT and (request.producer == NO_PRODUCER or before is UNKNOWN):
-        pass
+        if _misses_its_choice(before, request):
+            return before, INVALID
     elif before is UNKNOWN:
         return before, ErrorCode.INVALID_PRODUCER_ID_MAPPING
     elif request.producer == before.previous != NO_PRODUCER and event in _AGAIN:
@@ -246,6 +249,16 @@ def decide(before: TxnMetadata, request: TxnRequest, now_ms: int) -> Decision:
         return before, WAIT
     cell = TABLE[event][before.state]
     return (before, cell) if isinstance(cell, ErrorCode | Delay) else cell(before, request, now_ms)
+
+
+def _misses_its_choice(before: TxnMetadata, request: TxnRequest) -> bool:
+    """Whether the transaction that an administrator has chosen to abort is committed, or is not the latest.
+
+    An aborted one still counts, because the request is decided again after it has waited for its own markers."""
+    if request.chosen_start_ms < 0:
+        return False
+    is_committed = before.state in (TxnState.PREPARE_COMMIT, TxnState.COMPLETE_COMMIT)
+    return is_committed or before.start_ms != request.chosen_start_ms
 
 
 def timed_out(before: TxnMetadata, now_ms: int) -> TxnMetadata:

@@ -367,3 +367,28 @@ def test_many_transactions_leave_no_timers_behind(world):
         world.write_markers()
         world.advance(1_000)
     assert len(world.shard._timers._heap) <= 4
+
+
+def test_an_administrator_aborts_the_chosen_transaction(world):
+    world.add(0)
+    token = world.send(TxnEvent.INIT, NO_PRODUCER, chosen_start_ms=world.transaction.start_ms)
+    world.write_markers()
+    assert world.answers[token].outcome is E.NONE
+    assert world.ask(TxnEvent.COMMIT).outcome is E.PRODUCER_FENCED
+
+
+def test_an_administrator_fences_nobody_once_the_chosen_transaction_is_committed(world):
+    def abort():
+        before = world.transaction
+        assert world.ask(TxnEvent.INIT, NO_PRODUCER, chosen_start_ms=start_ms).outcome is E.INVALID_TXN_STATE
+        assert world.transaction == before
+
+    world.add(0)
+    start_ms = world.transaction.start_ms
+    world.ask(TxnEvent.COMMIT_V1)
+    abort()
+    world.write_markers()
+    abort()
+    world.advance(1)
+    world.add(0)
+    abort()

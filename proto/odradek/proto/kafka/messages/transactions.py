@@ -39,6 +39,7 @@ class InitProducerIdRequest(
     producer_epoch: int = int16("3+", default=-1)
     enable2_pc: bool = boolean("6+")
     keep_prepared_txn: bool = boolean("6+")
+    chosen_start_ms: int = int64("2+", default=-1, tag=10000)
 
 
 class AddPartitionsToTxnResponse(Message, key=24, versions="0-5", flexible="3+"):

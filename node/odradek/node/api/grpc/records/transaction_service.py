@@ -19,7 +19,7 @@ from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import StatusError, check, error_message, invalid, refused
 from odradek.node.calls.partition_requests import drained
-from odradek.node.gateway.transactions import GroupMetadata, TransactionRequests
+from odradek.node.gateway.transactions import GroupMetadata, TransactionError, TransactionRequests
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.requests.coordinator_proxy import proxy_of
 from odradek.node.transactions.states import TxnState
@@ -161,9 +161,22 @@ async def terminate_transaction(
     if described.transaction_state != TxnState.ONGOING.title:
         message = f"no transaction is open (the state is {described.transaction_state}): nothing was changed"
         raise refused(ErrorCode.INVALID_TXN_STATE, message, transactional_id=name)
-    await _requests(call).init(
-        name, min(described.transaction_timeout_ms, call.node.config.transaction_max_timeout_ms)
+    start_ms = described.transaction_start_time_ms
+    ended = refused(
+        ErrorCode.INVALID_TXN_STATE,
+        "that transaction has ended, and no later one was aborted",
+        transactional_id=name,
     )
+    # The coordinator checks the start too, in one step with the abort. One of release 0.6.0 does not.
+    if request.HasField("start_time_ms") and request.start_time_ms != start_ms:
+        raise ended
+    timeout_ms = min(described.transaction_timeout_ms, call.node.config.transaction_max_timeout_ms)
+    try:
+        await _requests(call).terminate(name, timeout_ms, start_ms)
+    except TransactionError as failure:
+        if failure.error is ErrorCode.INVALID_TXN_STATE:
+            raise ended from None
+        raise
     return pb.TerminateTransactionResponse()
 
 

@@ -120,7 +120,11 @@ async def init_producer_id(
         return error_response(request, _NOT_YET)
     producer = ProducerIdAndEpoch(max(request.producer_id, -1), max(request.producer_epoch, -1))
     asked = TxnRequest(
-        TxnEvent.INIT, request.transactional_id, producer, timeout_ms=request.transaction_timeout_ms
+        TxnEvent.INIT,
+        request.transactional_id,
+        producer,
+        timeout_ms=request.transaction_timeout_ms,
+        chosen_start_ms=request.chosen_start_ms,
     )
     error, answer = await _ask(node, asked)
     if error:
