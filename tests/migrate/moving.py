@@ -57,7 +57,10 @@ class Side(Server):
         return next(((one.log_start_offset, one.high_watermark) for one in found), None)
 
     def first_batch(self, topic):
-        (found,) = self.call(FetchRequest(partitions=[{"topic": topic}])).partitions
+        request = FetchRequest(
+            partitions=[{"topic": topic}], isolation_level="ISOLATION_LEVEL_READ_UNCOMMITTED"
+        )
+        (found,) = self.call(request).partitions
         return next(
             (one.base_offset for _, one in iter_headers(found.record_batches) if one.record_count), None
         )

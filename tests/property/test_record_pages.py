@@ -125,7 +125,7 @@ class Log:
         self.end += 1
 
     def end_for(self, request):
-        firsts = [first for first, _ in self._open.values()] if request.isolation_level == 2 else []
+        firsts = [first for first, _ in self._open.values()] if request.isolation_level != 1 else []
         return max(self.start, min([self.end, *firsts]))
 
     def position(self, request):
@@ -153,7 +153,7 @@ def is_wanted(stored, request):
     texts = [(one or b"").decode("utf-8", "replace") for one in (record.key, record.value, *sum(headers, ()))]
     values = [value for name, value in headers if asked.header_key.encode() in (b"", name)]
     return (
-        (request.isolation_level != 2 or stored.transaction != [ABORTED])
+        (request.isolation_level == 1 or stored.transaction != [ABORTED])
         and (not asked.HasField("key") or record.key == asked.key)
         and any(asked.text.lower() in text.lower() for text in texts)
         and (not asked.header_key or values)
@@ -223,7 +223,7 @@ def some_request(dice, topic, logs):
         backward=dice.random() < 0.6,
         filter=dice.choice(FILTERS),
         max_field_bytes=dice.choice([0, 0, 2]),
-        isolation_level=dice.choice([0, 2]),
+        isolation_level=dice.choice([1, 0]),
         include_markers=dice.random() < 0.5,
     )
 

@@ -156,10 +156,9 @@ def isolation_of(level: str) -> record_pb2.IsolationLevel:
 
     if level not in ISOLATION_LEVELS:
         raise ValueError(f"isolation_level {level!r}: allowed are {', '.join(ISOLATION_LEVELS)}")
-    is_committed = level == "read_committed"
-    return (
-        record_pb2.ISOLATION_LEVEL_READ_COMMITTED if is_committed else record_pb2.ISOLATION_LEVEL_UNSPECIFIED
-    )
+    if level == "read_committed":
+        return record_pb2.ISOLATION_LEVEL_READ_COMMITTED
+    return record_pb2.ISOLATION_LEVEL_READ_UNCOMMITTED
 
 
 @dataclass(frozen=True, slots=True)

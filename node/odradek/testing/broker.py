@@ -296,15 +296,15 @@ class Broker:
         if self._server is not None:
             self._server.on_advanced()
 
-    async def records(self, topic: str, *, committed: bool = False) -> list[ConsumerRecord]:
-        """Return all records of a topic, ordered by partition and offset. Errors and delays that you set with `faults`
+    async def records(self, topic: str, *, committed: bool = True) -> list[ConsumerRecord]:
+        """Return the records of a topic, ordered by partition and offset. Errors and delays that you set with `faults`
         do not affect this call.
 
-        `committed=True` leaves out open and aborted transactions. Raises UnknownTopicError for a missing topic."""
+        `committed=False` adds those of open and aborted transactions. Raises UnknownTopicError for a missing topic."""
         return await stored_records(self._running_interceptor().ask, topic, committed=committed)
 
     async def wait_for_records(
-        self, topic: str, n: int = 1, *, timeout_ms: int = 10_000, committed: bool = False
+        self, topic: str, n: int = 1, *, timeout_ms: int = 10_000, committed: bool = True
     ) -> list[ConsumerRecord]:
         """Wait until a topic has at least `n` records, and return all its records. Raises TimeoutError if the topic
         still has fewer records after `timeout_ms`."""

@@ -148,12 +148,12 @@ class BrokerThread:
         """Move the broker's wall clock ahead, by seconds or a timedelta: see `Broker.advance_clock`."""
         self.run(self.broker.advance_clock(by))
 
-    def records(self, topic: str, *, committed: bool = False) -> list[ConsumerRecord]:
-        """Return all records of a topic; with `committed`, those that a read_committed consumer gets."""
+    def records(self, topic: str, *, committed: bool = True) -> list[ConsumerRecord]:
+        """Return the records of a topic. `committed=False` adds those of open and aborted transactions."""
         return self.run(self.broker.records(topic, committed=committed))
 
     def wait_for_records(
-        self, topic: str, n: int = 1, *, timeout_ms: int = 10_000, committed: bool = False
+        self, topic: str, n: int = 1, *, timeout_ms: int = 10_000, committed: bool = True
     ) -> list[ConsumerRecord]:
         """Wait until the topic exists and has at least `n` records, and return all. Raises TimeoutError."""
         return self.run(self.broker.wait_for_records(topic, n, timeout_ms=timeout_ms, committed=committed))

@@ -339,7 +339,8 @@ class Traffic:
         place = self._partition()
         topic, index = place
         asked = {"topic": topic, "partition": index, "position": {"edge": "EDGE_LATEST"}}
-        end = self._site.grpc("ListOffsets", partitions=[asked]).partitions[0].offset
+        level = "ISOLATION_LEVEL_READ_UNCOMMITTED"
+        end = self._site.grpc("ListOffsets", partitions=[asked], isolation_level=level).partitions[0].offset
         with suppress(OdradekError):  # a topic that is only compacted
             self._site.admin(
                 "delete_records", {place: self._random.choice([end, self._random.randint(0, end)])}

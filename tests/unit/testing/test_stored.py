@@ -79,6 +79,6 @@ async def test_committed_records_are_those_of_a_read_committed_consumer():
                 raise KeyError
         async with producer.transaction():
             await producer.publish("orders", b"kept")
-            assert await broker.records("orders", committed=True) == []
-        assert [one.value for one in await broker.wait_for_records("orders", committed=True)] == [b"kept"]
-        assert [one.value for one in await broker.records("orders")] == [b"aborted", b"kept"]
+            assert await broker.records("orders") == []
+        assert [one.value for one in await broker.wait_for_records("orders")] == [b"kept"]
+        assert [one.value for one in await broker.records("orders", committed=False)] == [b"aborted", b"kept"]

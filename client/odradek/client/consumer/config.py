@@ -40,7 +40,7 @@ class ConsumerConfig:
     credit: int = 1000
     max_buffered_bytes: int = 50_000_000
     auto_commit: bool = True
-    isolation_level: str = "read_uncommitted"
+    isolation_level: str = "read_committed"
     exactly_once: bool = False
     group_protocol: str = "classic"
     is_instance_id_random: bool = False

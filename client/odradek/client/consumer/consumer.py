@@ -122,11 +122,11 @@ class Consumer(Generic[V, K]):
       when you ask for more records, or leave the `async with` block without an exception. With False, call
       `acknowledge` or `commit` yourself. Use False if other tasks or threads process the records, because a crash could
       otherwise skip unfinished records.
-    * `isolation_level` ("read_uncommitted"): by default, the consumer also returns the records of unfinished and
-      aborted transactions. "read_committed" hides those records.
+    * `isolation_level` ("read_committed"): the consumer skips the records of aborted transactions, and waits at the
+      first record of an unfinished one. With "read_uncommitted", it returns those records too.
     * `exactly_once` (False): with True, the consumer commits its offsets only together with your output records, in
-      `transact` or `Producer.transaction`. Its `isolation_level` is then "read_committed". The option needs `group_id`,
-      and cannot be combined with `partitions` or `offset_reset="latest"`.
+      `transact` or `Producer.transaction`. The option needs `group_id`, and cannot be combined with `partitions`,
+      "read_uncommitted" or `offset_reset="latest"`.
     * `session_timeout_ms` (10000): how long the consumer has to reconnect after its node fails, before the group gives
       its partitions to other members. With `group_protocol="consumer"`, this time comes from the group's setting
       `consumer.session.timeout.ms` (45000) instead.
@@ -155,8 +155,7 @@ class Consumer(Generic[V, K]):
 
     def __init__(self, bootstrap: str | None = None, **settings: Unpack[ConsumerSettings[V, K]]) -> None:
         check_settings("Consumer", settings, ConsumerSettings.__annotations__)
-        implied = {"auto_commit": False, "isolation_level": "read_committed"}
-        chosen = {**implied, **settings} if settings.get("exactly_once") else dict(settings)
+        chosen = {"auto_commit": False, **settings} if settings.get("exactly_once") else dict(settings)
         self._callbacks: dict[str, Callback | None] = {
             "assigned": settings.get("on_assigned"),
             "revoked": settings.get("on_revoked"),

@@ -46,6 +46,7 @@ from odradek.common.slices import Steps, collect, run
 from odradek.proto.progress_notes import REPORT, ProgressReport
 from odradek.proto.standby import STAGING_TOPIC
 from odradek.v1.log_service_pb2 import ListOffsetsRequest
+from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_UNCOMMITTED
 
 T = TypeVar("T")
 
@@ -380,7 +381,7 @@ async def _with_new_letters(
     admin: Admin, partitions: Iterable[PartitionFact], since_ms: int
 ) -> tuple[str, ...]:
     """Return the dead-letter topics of consumer groups that have a record from `since_ms` on."""
-    request = ListOffsetsRequest(ask_leaders=True)
+    request = ListOffsetsRequest(isolation_level=ISOLATION_LEVEL_READ_UNCOMMITTED, ask_leaders=True)
     position = Position.at_time(max(since_ms, 0)).to_proto()
 
     def add_partitions() -> Steps[None]:

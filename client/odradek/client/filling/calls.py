@@ -14,7 +14,7 @@ from odradek.client.errors import OdradekError, from_proto, from_reason
 from odradek.common.addresses import format_address
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import log_service_pb2 as log_pb
-from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_COMMITTED
+from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_UNCOMMITTED
 
 T = TypeVar("T")
 Progress = Callable[[int, int], None]
@@ -175,7 +175,7 @@ def _check_fetched(request: log_pb.FetchRequest, fetched: log_pb.FetchedPartitio
         if error.reason == _STORAGE_ERROR:
             error.message = f"its leader cannot read offset {offset} ({advice})"
         raise error
-    is_committed = request.isolation_level == ISOLATION_LEVEL_READ_COMMITTED
+    is_committed = request.isolation_level != ISOLATION_LEVEL_READ_UNCOMMITTED
     end = fetched.last_stable_offset if is_committed else fetched.high_watermark
     if offset < end and not fetched.record_batches and not fetched.HasField("diverging"):
         raise from_reason(_STORAGE_ERROR, f"its leader is still reading offset {offset} ({advice})")

@@ -15,7 +15,12 @@ from odradek.proto.kafka.record_batch import BatchHeader, build_end_txn_marker, 
 from odradek.proto.kafka.schema import Buffer
 from odradek.v1.backup_service_pb2 import OpenTransaction, RestoreRecordsRequest
 from odradek.v1.log_service_pb2 import FetchRequest, ListOffsetsRequest
-from odradek.v1.record_pb2 import EDGE_LATEST, ISOLATION_LEVEL_READ_COMMITTED, Position
+from odradek.v1.record_pb2 import (
+    EDGE_LATEST,
+    ISOLATION_LEVEL_READ_COMMITTED,
+    ISOLATION_LEVEL_READ_UNCOMMITTED,
+    Position,
+)
 
 _REQUEST_BYTES: Final = 1024 * 1024
 _LAG_S: Final = 5.0
@@ -94,7 +99,7 @@ class FillingPartition:
 
     async def read(self, offset: int, size_bytes: int = _REQUEST_BYTES) -> bytes:
         """Return some batches, of which the first ends at `offset` or later."""
-        request = FetchRequest()
+        request = FetchRequest(isolation_level=ISOLATION_LEVEL_READ_UNCOMMITTED)
         request.partitions.add(topic=self.topic, partition=self.index, offset=offset, max_bytes=size_bytes)
         (found,) = (await self.calls.send_to_leader(self.topic, self.index, request)).partitions
         return bytes(found.record_batches)

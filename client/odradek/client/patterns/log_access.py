@@ -167,7 +167,6 @@ class Cluster:
         # An explicit rebalance timeout turns off the consumer's shorter wait, which would cut off running handlers.
         chosen = {
             "rebalance_timeout_ms": REBALANCE_TIMEOUT_MS,
-            "isolation_level": "read_committed",
             **self._consumer,
             **settings,
         }

@@ -15,7 +15,7 @@ from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.fetch import FetchResponse
 from odradek.proto.kafka.record_batch import BatchHeader, Record, iter_records
 from odradek.v1 import log_service_pb2 as pb
-from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_COMMITTED
+from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_COMMITTED, ISOLATION_LEVEL_READ_UNCOMMITTED
 
 Side = KafkaSource | Calls
 _Aborted = FetchResponse.AbortedTransaction | pb.AbortedTransaction
@@ -65,7 +65,9 @@ async def _fetch(
             check(found.error_code, f"{key[0]}/{key[1]}")
             return list(split(found.records)), found
     else:
-        request = pb.FetchRequest(isolation_level=ISOLATION_LEVEL_READ_COMMITTED if committed else None)
+        request = pb.FetchRequest(
+            isolation_level=ISOLATION_LEVEL_READ_COMMITTED if committed else ISOLATION_LEVEL_READ_UNCOMMITTED
+        )
         request.partitions.add(topic=key[0], partition=key[1], offset=offset, max_bytes=size)
         try:
             (copied,) = (await side.send_to_leader(*key, request)).partitions

@@ -45,6 +45,7 @@ def test_topics_in_a_group():
         session_timeout_ms=7,
         rebalance_timeout_ms=60_000,
         explicit_release=True,
+        isolation_level="ISOLATION_LEVEL_READ_COMMITTED",
     )
     assert plan.is_member
     assert plan.can_commit
@@ -53,7 +54,9 @@ def test_topics_in_a_group():
 def test_a_pattern_alone():
     plan = ConsumerConfig(topic_pattern="t.*", instance_id="i")
     assert plan.first_request({}, {}).subscribe == pb.Subscribe(
-        topic_pattern="t.*", offset_reset=pb.OFFSET_RESET_EARLIEST
+        topic_pattern="t.*",
+        offset_reset=pb.OFFSET_RESET_EARLIEST,
+        isolation_level="ISOLATION_LEVEL_READ_COMMITTED",
     )
     assert not plan.is_member
     assert not plan.can_commit

@@ -10,7 +10,7 @@ from tests.support.in_process.virtual_loop import VirtualLoop
 from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import PATIENCE_S, Calls
 from odradek.v1.log_service_pb2 import FetchedPartition, FetchRequest, FetchResponse
-from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_COMMITTED
+from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_COMMITTED, ISOLATION_LEVEL_READ_UNCOMMITTED
 
 EMPTY = FetchedPartition(high_watermark=9, last_stable_offset=5)
 FULL = FetchedPartition(high_watermark=9, last_stable_offset=5, record_batches=b"batch")
@@ -31,8 +31,8 @@ class Leader(Calls):
         self.waited_s = asyncio.get_running_loop().time()
         return FetchResponse(partitions=[next(self._answers)])
 
-    def fetch(self, offset, **fields):
-        request = FetchRequest(partitions=[{"topic": "t", "offset": offset}], **fields)
+    def fetch(self, offset, isolation_level=ISOLATION_LEVEL_READ_UNCOMMITTED):
+        request = FetchRequest(partitions=[{"topic": "t", "offset": offset}], isolation_level=isolation_level)
         with asyncio.Runner(loop_factory=VirtualLoop) as runner:
             return runner.run(self.send_to_leader("t", 0, request)).partitions[0]
 

@@ -37,7 +37,7 @@ async def broker():
 async def committed(broker, topic="out"):
     """What a reader of committed records gets, when no transaction is open any more."""
     tp, found = TopicPartition(topic, 0), []
-    async with broker.admin() as admin, broker.consumer(topic, isolation_level="read_committed") as consumer:
+    async with broker.admin() as admin, broker.consumer(topic) as consumer:
 
         async def is_read():
             found.extend(record.value for record in await consumer.poll(timeout_ms=10))

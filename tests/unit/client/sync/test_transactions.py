@@ -22,5 +22,5 @@ def test_transactions_take_queued_records_and_rewind_their_consumer(broker):
         with producer.transaction(consumer):
             producer.send("out", next(consumer).value)
         assert consumer.transact([OutputRecord("out", next(consumer).value)])
-    with Consumer(servers, topics=["out"], isolation_level="read_committed") as consumer:
+    with Consumer(servers, topics=["out"]) as consumer:
         assert [next(consumer).value, next(consumer).value] == [b"a", b"b"]

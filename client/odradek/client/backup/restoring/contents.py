@@ -11,6 +11,7 @@ from odradek.client.filling.restore_id import RESTORE_ID
 from odradek.proto.kafka.record_batch import HEADER_SIZE, parse_header
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1.log_service_pb2 import FetchRequest
+from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_UNCOMMITTED
 
 
 class PresentRecords:
@@ -74,7 +75,7 @@ class PresentRecords:
         if content.lost and self.is_original(name):
             return True  # its offsets must do
         last = batches_in(content.data)[-1:]
-        request = FetchRequest()
+        request = FetchRequest(isolation_level=ISOLATION_LEVEL_READ_UNCOMMITTED)
         offset = last[0].header.last_offset if last else chunk.end_offset - 1
         request.partitions.add(topic=name, partition=index, offset=offset)
         try:

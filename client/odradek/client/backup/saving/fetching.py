@@ -10,6 +10,7 @@ from odradek.client.filling.calls import Calls
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.v1 import log_service_pb2 as log_pb
 from odradek.v1.backup_service_pb2 import BackupChunk
+from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_UNCOMMITTED
 
 _FETCH_BYTES: Final = 2 * 1024 * 1024
 
@@ -25,7 +26,11 @@ async def fetch(
     max_bytes: int = _FETCH_BYTES,
 ) -> log_pb.FetchedPartition | None:
     """Fetch from an offset, after a batch of leader epoch `epoch`. None if the log no longer has the offset."""
-    request = log_pb.FetchRequest(max_wait_ms=500 if waits else 0, max_bytes=_FETCH_BYTES)
+    request = log_pb.FetchRequest(
+        max_wait_ms=500 if waits else 0,
+        max_bytes=_FETCH_BYTES,
+        isolation_level=ISOLATION_LEVEL_READ_UNCOMMITTED,
+    )
     request.partitions.add(
         topic=topic, partition=index, offset=offset, max_bytes=max_bytes, last_fetched_epoch=epoch
     )

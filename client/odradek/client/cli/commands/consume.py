@@ -102,9 +102,14 @@ def fill(parser: CommandParser) -> None:
     parser.add_argument("-n", "--num", "--max-messages", type=int, metavar="N", help="stop after N records")
     parser.add_argument("-e", "--exit", action="store_true", help="stop at the current end of the topic")
     _add_format_flags(parser)
-    parser.add_argument(
-        "--committed", dest="isolation_level", action="store_const", const="read_committed", default="read_uncommitted",
-        help="hide records of aborted transactions, and wait at the first record of an unfinished transaction",
+    isolation = parser.add_mutually_exclusive_group()
+    isolation.add_argument(
+        "--committed", dest="isolation_level", action="store_const", const="read_committed", default="read_committed",
+        help="hide records of aborted transactions, and wait at the first record of an unfinished one (default)",
+    )  # fmt: skip
+    isolation.add_argument(
+        "--uncommitted", dest="isolation_level", action="store_const", const="read_uncommitted",
+        help="also print the records of aborted and unfinished transactions",
     )  # fmt: skip
     parser.add_argument(
         "--group-protocol", choices=("classic", "consumer"),
@@ -327,7 +332,8 @@ async def _ends(
         if ends[tp] < end
     ]:
         complain(
-            f"the output ends before an open transaction, and lacks all records after it: {', '.join(held)}"
+            f"the output ends before an open transaction, and lacks all records after it: {', '.join(held)};"
+            " --uncommitted prints them"
         )
     return ends
 

@@ -14,6 +14,7 @@ from odradek.client.connection.cluster import ClusterConnection
 from odradek.client.connection.rpc import rpc_of
 from odradek.client.errors import AccessDeniedError, OdradekError, from_proto
 from odradek.proto.kafka.partitioner import partition_for
+from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_UNCOMMITTED
 from odradek.v1.record_service_pb2 import ReadRecordsRequest, RecordFilter
 
 SEARCH_S: Final = 10
@@ -60,6 +61,7 @@ async def _having(
 ) -> AsyncIterator[int]:
     """Yield each partition of `rest` that has the key with a value. Raises OdradekError."""
     request = ReadRecordsRequest(topic=topic, backward=True, filter=RecordFilter(key=key), max_field_bytes=1)
+    request.isolation_level = ISOLATION_LEVEL_READ_UNCOMMITTED  # an open transaction must not hide a key
     while rest:
         request.partitions[:] = rest
         page = await connection.call(rpc_of(ReadRecordsRequest), request)

@@ -4,7 +4,7 @@ from contextlib import suppress
 from odradek.client.sync import Producer
 
 
-def test_only_an_export_of_committed_records_leaves_any_out_and_tells_where_it_ends_early(odradek, server):
+def test_an_export_has_only_committed_records_and_tells_where_it_ends_early(odradek, server):
     def exported(*flags):
         done = odradek("consume", "exported", "-e", "-f", "json", *flags)
         return [json.loads(line)["value"] for line in done.out.splitlines()], done.err
@@ -18,6 +18,6 @@ def test_only_an_export_of_committed_records_leaves_any_out_and_tells_where_it_e
             producer.publish("exported", b"committed")
         with producer.transaction():
             producer.publish("exported", b"open")
-            values, warning = exported("--committed")
+            values, warning = exported()
             assert values == ["committed"] and "exported/0 at offset 4 of 5" in warning
-            assert exported() == (["aborted", "committed", "open"], "")
+            assert exported("--uncommitted") == (["aborted", "committed", "open"], "")

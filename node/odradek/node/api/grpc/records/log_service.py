@@ -61,8 +61,9 @@ def acks_of(acks: int) -> int:
 
 
 def isolation_of(level: int) -> int:
+    """Return Kafka's number of an isolation level. A call that names none reads only committed records."""
     one_of(level, dict(record_pb2.IsolationLevel.items()), "isolation_level")
-    return 1 if level == record_pb2.ISOLATION_LEVEL_READ_COMMITTED else 0
+    return 0 if level == record_pb2.ISOLATION_LEVEL_READ_UNCOMMITTED else 1
 
 
 def timestamp_of(position: record_pb2.Position) -> int:

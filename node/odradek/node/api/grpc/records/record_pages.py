@@ -26,6 +26,7 @@ from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.timestamps import EARLIEST, LATEST
 from odradek.v1 import record_service_pb2 as pb
+from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_COMMITTED
 
 FILTER_BYTES_MAX: Final = 1024 * 1024
 _TOKEN_LENGTH_MAX: Final = 100
@@ -204,7 +205,7 @@ def _scope_of(request: pb.ReadRecordsRequest, *, is_backward: bool) -> bytes:
         partitions=sorted(set(request.partitions)),
         backward=is_backward,
         filter=request.filter,
-        isolation_level=request.isolation_level if isolation_of(request.isolation_level) else None,
+        isolation_level=ISOLATION_LEVEL_READ_COMMITTED if isolation_of(request.isolation_level) else None,
         include_markers=request.include_markers,
     )
     return scope.SerializeToString()
