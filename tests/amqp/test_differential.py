@@ -65,14 +65,6 @@ INTENDED = {
         _TAKEN,
     ),
     "takes x-delivery-limit on a classic queue": ([declare("a", {"x-delivery-limit": 1})], _REFUSED, _TAKEN),
-    **{
-        f"takes a repeated declaration without {name}": (
-            [declare("a", {name: value}), declare("a")],
-            _REFUSED,
-            _TAKEN,
-        )
-        for name, value in (AS_QUORUM | {"x-queue-mode": "lazy", "x-overflow": "reject-publish"}).items()
-    },
     "ignores a wrong x-queue-version": ([declare("a", {"x-queue-version": 3})], _REFUSED, _TAKEN),
     "deletes a quorum queue if it is empty": (
         [_QUORUM_QUEUE, do("Queue.Delete", queue="q", if_empty=True)],

@@ -4,6 +4,7 @@ import itertools
 import json
 
 import pytest
+from tests.sim.amqp.client import Closed
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.amqp.staged_definitions import StagedDefinitions, outcomes, queue
 from tests.sim.amqp.staged_management import WRITABLE, StagedManagementApi
@@ -68,6 +69,8 @@ def test_only_new_and_lasting_queues_get_the_default_and_they_keep_it(stage, api
     client.declare("earlier")
     api.ok(f"PUT vhosts/{v}", {"defaultqueuetype": "quorum"})
     client.declare("earlier")
+    client.declare("earlier", {"x-queue-type": "classic"})
+    client.declare("untyped")
     client.declare("untyped")
     client.declare("untyped", {"x-queue-type": "quorum"})
     client.declare("typed", {"x-queue-type": "classic"})
@@ -78,9 +81,11 @@ def test_only_new_and_lasting_queues_get_the_default_and_they_keep_it(stage, api
     assert quorum_queues(api, v) == ["untyped"]
 
     api.ok(f"PUT vhosts/{v}", {"default_queue_type": "classic"})
-    client.declare("untyped")
+    client.declare("untyped", {"x-queue-type": "quorum"})
     client.declare("later")
     assert quorum_queues(api, v) == ["untyped"]
+    with pytest.raises(Closed, match="inequivalent arg 'x-queue-type'"):
+        client.declare("untyped")
 
 
 def test_the_default_of_a_virtual_host_wins_over_that_of_the_cluster(stage, api, v):

@@ -24,8 +24,7 @@ docs/reference/amqp.md has the main differences from RabbitMQ 4.2. These are the
 * Classic and quorum queues accept each other's flags, arguments and methods. In a quorum queue without
   `x-max-priority`, priorities above 4 always come first. So the default type `quorum` also goes to a durable queue that
   the server names, or that has a classic queue's arguments. RabbitMQ refuses both.
-* A redeclaration may differ in `x-queue-type`, `x-queue-mode`, `x-queue-version`, `x-overflow`,
-  `x-dead-letter-strategy` and `x-queue-leader-locator`. The first declaration stays in effect.
+* A classic queue may be declared again without `x-queue-type`, also if the default has become `quorum`.
 * An unknown `x-queue-leader-locator` counts as `client-local`, and `x-queue-master-locator` has no effect.
 * A declaration waits until all nodes know it, which takes up to 9 s while a node hangs.
 * A TTL of 0 lasts 100 ms. A TTL includes the time to store the message, except for 100 ms if a consumer is waiting.
@@ -45,7 +44,7 @@ docs/reference/amqp.md has the main differences from RabbitMQ 4.2. These are the
 * The priorities of an alias's consumers hold only within one process. A crash flags an alias's whole backlog as
   `redelivered`. After a restore, all queues have the flags of the time of the backup.
 * A failing message that backs off in a quorum queue counts as ready, but `basic.get` does not return it.
-* A planned change of leader can double dead letters whose destination refuses them, or takes over a second.
+* A planned change of leader can double a dead letter if one of its destinations refuses it, or takes over a second.
 * A global prefetch does not limit `no_ack` consumers. For py-amqp, a new prefetch also applies to running consumers.
 * A client that holds a message from `basic.get` is not counted as a consumer.
 * A consumer gets no messages while its node lacks its lease, or has not reached the queue's coordinator for a session

@@ -40,7 +40,6 @@ _OF_QUEUE: Final[dict[str, _Allowed]] = {
     "x-odradek-topic": None,
     "x-odradek-queue": None,
 }
-"""A repeated declaration must agree in these."""
 _LENGTH_LIMITS: Final = ("x-max-length", "x-max-length-bytes")
 """These may also be `false`, for no limit."""
 _NAME_FIELD_BYTES_MAX: Final = 5 + 255
@@ -52,6 +51,20 @@ _OF_STORAGE: Final[dict[str, _Allowed]] = {
     "x-dead-letter-strategy": ("at-most-once", "at-least-once"),
     **_TIMEOUT,
 }
+_COMPARED: Final = (
+    *_OF_QUEUE,
+    "x-overflow",
+    "x-dead-letter-strategy",
+    "x-queue-type",
+    "x-queue-mode",
+    "x-queue-version",
+    "x-queue-leader-locator",
+    "x-queue-master-locator",
+    "x-quorum-initial-group-size",
+    "x-max-in-memory-length",
+    "x-max-in-memory-bytes",
+)
+"""A repeated declaration must agree in these. Source: the `capabilities` of RabbitMQ's classic and quorum queues."""
 _NOT_FOR_QUEUES: Final = (
     "x-max-age",
     "x-message-deduplication",
@@ -157,9 +170,11 @@ def compared_of_queue(arguments: bytes) -> Mapping[str, Any]:
     """Return the arguments in which a repeated declaration must agree. `false` equals a missing limit or flag."""
     table = read_table(arguments)
     compared = {}
-    for name, allowed in _OF_QUEUE.items():
+    for name in _COMPARED:
         value = value_of(table.get(name))
-        if allowed is bool:
+        if name == "x-queue-type":
+            value = value or "classic"  # a classic queue is stored with or without its type
+        elif _OF_QUEUE.get(name) is bool:
             value = value is True
         elif value is False and name in _LENGTH_LIMITS:
             value = None

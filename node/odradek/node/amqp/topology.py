@@ -222,7 +222,8 @@ class ClientTopology:
         current = self._ports.image().declared_queues.get(key)
         exists = current is not None and not has_ended_with_node(self._ports.image(), current.owner)
         self.require_declaration("queue.declare", key, exists=exists)
-        if not exists:
+        # A classic queue may be older than the default, so its clients need not name its type.
+        if current is None or not exists or queue_options(current.arguments).is_quorum:
             table = with_default_type(self.service, asked, table)
         asked.arguments = arguments.of_queue(table, what)
         if not exists:

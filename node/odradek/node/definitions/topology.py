@@ -19,7 +19,7 @@ from odradek.node.amqp.errors import AmqpError, named
 from odradek.node.amqp.json_forms import FormError, text_of
 from odradek.node.amqp.routing import find_exchange, routing_type
 from odradek.node.amqp.topology import ClientTopology, check_alias, check_same_exchange, check_same_queue
-from odradek.node.amqp.vhosts import NO_STREAMS, QUEUE_TYPE, with_type
+from odradek.node.amqp.vhosts import NO_STREAMS, QUEUE_TYPE, QUORUM, default_queue_type, with_type
 from odradek.node.cluster.data_format import row_level
 from odradek.node.definitions import for_rabbitmq
 from odradek.node.definitions.levels import DataLevels
@@ -48,7 +48,7 @@ from odradek.node.metadata.image import ResourceType
 from odradek.node.queues.options import queue_options
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.amqp.names import resource_name
-from odradek.proto.amqp.tables import Table, field_of, read_table, value_of
+from odradek.proto.amqp.tables import Table, field_of, read_table, value_of, write_table
 
 _RESERVED: Final = "amq."
 _FIELDS: Final = frozenset(
@@ -141,7 +141,7 @@ class TopologyChecker:
         if current is not None and current.owner:
             return self._scope.conflict("a client has an exclusive queue of this name: close its connection")
         if current is not None:
-            return self._compare(partial(check_same_queue, asked, current))
+            return self._compare(partial(check_same_queue, self._typed_like(asked, current), current))
         await self._check_new_queue(client, asked)
         self.new_queues[asked.key] = asked
         table = read_table(asked.arguments)
@@ -157,6 +157,18 @@ class TopologyChecker:
             auto_delete=asked.is_auto_delete,
         )
         return to_create(change, _misspellings(entry))
+
+    def _typed_like(self, asked: DeclaredQueueRecord, current: DeclaredQueueRecord) -> DeclaredQueueRecord:
+        """Give an entry without a type that of its quorum queue, if that is the file's default or the cluster's."""
+        defaults = (
+            self._vhosts.other_default_type(asked.vhost),
+            default_queue_type(self._scope.node.amqp, asked.vhost),
+        )
+        if QUORUM not in defaults or not queue_options(current.arguments).is_quorum:
+            return asked
+        typed = copy(asked)
+        typed.arguments = write_table(with_type(QUORUM, asked, read_table(asked.arguments)))
+        return typed
 
     def _read_queue(self, vhost: str, name: str, entry: FileEntry) -> DeclaredQueueRecord:
         if misplaced := sorted(entry.fields.keys() & QUEUE_FIELDS - _FIELDS):

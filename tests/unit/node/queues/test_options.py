@@ -146,3 +146,22 @@ def test_a_declared_queue_refuses_a_config_that_its_options_override(row):
 def test_a_repeated_declaration_may_say_false_for_a_missing_argument(name):
     with_false = write_table({name: field_of(False)})
     assert arguments.compared_of_queue(with_false) == arguments.compared_of_queue(b"")
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    {
+        "x-overflow": "reject-publish",
+        "x-dead-letter-strategy": "at-least-once",
+        "x-queue-type": "quorum",
+        "x-queue-mode": "lazy",
+        "x-queue-version": 2,
+        "x-queue-leader-locator": "balanced",
+        "x-quorum-initial-group-size": 3,
+    }.items(),
+)
+def test_a_repeated_declaration_may_neither_add_nor_omit_an_argument_that_rabbitmq_compares(name, value):
+    both = [arguments.compared_of_queue(one) for one in (write_table({name: field_of(value)}), b"")]
+    for asked, current in both, both[::-1]:
+        with pytest.raises(AmqpError, match=f"inequivalent arg '{name}'"):
+            arguments.check_equivalent(asked, current, "a queue")
