@@ -214,7 +214,7 @@ def test_a_subscribers_full_queue_causes_a_nack(teams, overflow):
 
 
 @pytest.mark.ci
-def test_a_subscribers_queue_counts_the_messages_and_dead_letters_that_it_misses(teams):
+def test_a_subscribers_queue_counts_the_messages_that_it_misses_and_no_dead_letter(teams):
     add_retries(teams)
     name = teams.vhost
     teams.stage.admin("create_queue", name)
@@ -226,7 +226,7 @@ def test_a_subscribers_queue_counts_the_messages_and_dead_letters_that_it_misses
     for route in ("events", ""), ("events", ""), ("events", ""), ("", "wait"):
         bob.publish(*route, b"m")
     assert teams.take("jobs", after_s=1) == [b"m"]
-    assert teams.stage.admin("describe_queue", name).counts.discards == {"refused": 4}
+    assert teams.stage.admin("describe_queue", name).counts.discards == {"refused": 3}
 
 
 def test_a_publisher_gets_a_nack_from_its_own_alias_without_owning_the_exchange(teams):
@@ -250,10 +250,9 @@ def test_retries_go_on_after_a_tap_and_after_their_declarer_has_left(teams):
     assert teams.take("jobs", after_s=1) == teams.take("tap") == [b"m"]
 
 
-@pytest.mark.ci
-@pytest.mark.parametrize("binder", ["root", "eve"])
-@pytest.mark.parametrize("obstacle", ["permission", "size"])
-def test_an_alias_beside_the_retries_holds_up_none(teams, binder, obstacle):
+@pytest.mark.parametrize("binder", ["root", pytest.param("eve", marks=pytest.mark.ci)])
+@pytest.mark.parametrize("obstacle", ["permission", pytest.param("size", marks=pytest.mark.ci)])
+def test_an_alias_beside_the_retries_holds_up_none_and_gets_its_dead_letters_later(teams, binder, obstacle):
     add_retries(teams)
     teams.grant("eve", "READ retry", "ALL alias", f"WRITE /{teams.vhost}")
     if obstacle == "size":
@@ -263,9 +262,18 @@ def test_an_alias_beside_the_retries_holds_up_none(teams, binder, obstacle):
         "alias", teams.topic({"max.message.bytes": 4000} if obstacle == "size" else {})
     )
     teams.client(binder).bind("alias", "retry")
-    assert teams.publish("bob", "", "wait", LARGE) == "ack"
-    assert teams.take("jobs", after_s=1) == [LARGE]
+    for _ in range(2):
+        assert teams.publish("bob", "", "wait", LARGE) == "ack"
+        assert teams.take("jobs", after_s=3) == [LARGE]
     assert teams.records() == []
+    assert teams.waiting_dead_letters("wait")[0] == 2
+    if obstacle == "size":
+        teams.stage.configure("TOPIC", teams.vhost, {"max.message.bytes": "100000"})
+    else:
+        teams.grant("ann", f"WRITE /{teams.vhost}")
+        teams.grant("bob", f"WRITE /{teams.vhost}")
+    assert teams.take("jobs", after_s=5) == []
+    assert teams.records() == [LARGE, LARGE]
     assert teams.waiting_dead_letters("wait") == (0, "")
 
 
@@ -281,6 +289,9 @@ def test_an_operators_alias_holds_up_no_retries_through_an_exchange_that_teams_s
     assert teams.publish("ann", "", "wait") == "ack"
     assert teams.take("jobs", after_s=1) == [b"m"]
     assert teams.records() == []
+    assert "User:ann lacks WRITE" in teams.waiting_dead_letters("wait")[1]
+    teams.root.call("Queue.Unbind", queue="alias", exchange="retry")
+    assert teams.take("jobs", after_s=5) == []
     assert teams.waiting_dead_letters("wait") == (0, "")
 
 
@@ -361,10 +372,8 @@ def test_a_dead_letter_waits_if_its_only_queue_is_a_subscribers_alias_that_refus
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize(
-    ("strategy", "waiting", "discards"), [({}, 2, {"unroutable": 2}), (AT_LEAST_ONCE, 4, {})]
-)
-def test_a_subscribers_refusing_alias_cannot_stop_a_queue(teams, monkeypatch, strategy, waiting, discards):
+@pytest.mark.parametrize("strategy", [{}, AT_LEAST_ONCE])
+def test_dead_letters_wait_for_a_refusing_alias_however_many_they_are(teams, monkeypatch, strategy):
     monkeypatch.setattr(to_exchange, "_WAITING_DIVISOR", 100_000 // 2)
     teams.root.declare_exchange("retry", "fanout")
     teams.root.declare("wait", TO_RETRY | strategy)
@@ -376,11 +385,11 @@ def test_a_subscribers_refusing_alias_cannot_stop_a_queue(teams, monkeypatch, st
         bob.publish("", "wait", b"m")
         teams.stage.wait(1)
     counts = teams.stage.admin("describe_queue", f"amqp-{teams.vhost}.wait").counts
-    assert (counts.dead_pending, counts.discards) == (waiting, discards)
+    assert (counts.dead_pending, counts.discards) == (4, {})
 
 
 @pytest.mark.ci
-def test_a_dead_letter_waits_if_it_is_invalid_for_a_subscribers_alias_and_has_no_other_queue(teams):
+def test_a_dead_letter_waits_if_it_is_invalid_for_a_subscribers_alias(teams):
     teams.root.declare_exchange("retry", "fanout")
     teams.root.declare("wait", TO_RETRY)
     eve = teams.user("eve", "READ retry", "ALL alias", f"WRITE /{teams.vhost}")
@@ -391,7 +400,10 @@ def test_a_dead_letter_waits_if_it_is_invalid_for_a_subscribers_alias_and_has_no
     assert teams.waiting_dead_letters("wait")[0] == 1
     teams.root.bind("audit", "retry")
     assert teams.take("audit", after_s=5) == [b"m"]
-    assert teams.waiting_dead_letters("wait")[0] == 0
+    assert teams.waiting_dead_letters("wait")[0] == 1
+    teams.stage.configure("TOPIC", teams.vhost, dict.fromkeys(VALIDATING, "false"))
+    assert teams.take("audit", after_s=5) == []
+    assert teams.records() == [b"m"]
 
 
 def test_a_dead_letter_route_is_checked_at_the_declaration_and_not_later(teams):

@@ -7,8 +7,8 @@ A dead letter skips the queues that would close a cycle. If that leaves none, it
 `x-dead-letter-strategy=at-least-once` waits for another route. No other dead letter ends without being in a queue.
 
 A full queue takes a dead letter beyond its limit, except as `_exceeds_limit` says. A dead letter waits for any other
-queue that refuses it. The exception is an optional queue, whose settings and permissions may never let it in: see
-`_resolve_refusals`.
+queue that refuses it, while the rest get their copies. If an alias or a subscriber's queue refuses one dead letter for
+its publisher or its content, later ones pass it.
 
 A dead letter has no publisher to refuse, and needs the same disk space in either queue. Dropping it would apply one
 queue's limit to another's messages, and waiting in the queue where it died costs memory and retries.
@@ -71,14 +71,6 @@ class _DeadLetter(NamedTuple):
     copy: RecordCopy
 
 
-class _MissedDeadLetter(NamedTuple):
-    """An optional queue whose settings or permissions refuse a dead letter."""
-
-    state: DeadLetterState
-    queue_key: str
-    reason: str
-
-
 async def publish_dead(
     ports: CallPorts,
     router: ExchangeRouter,
@@ -120,7 +112,6 @@ class _DeadLetterBatch:
         self._exchange = find_exchange(this_round.image, queue.vhost, self._exchange_name)
         self._by_partition: dict[tuple[str, int], list[_DeadLetter]] = defaultdict(list)
         self._checked: dict[object, _Destinations] = {}
-        self._refusals: list[_MissedDeadLetter] = []
 
     def add(self, dead: DeadMessage) -> None:
         record, state = dead
@@ -142,9 +133,7 @@ class _DeadLetterBatch:
         for found, why in refused:
             if found.queue.key in state.written_to:
                 continue
-            if found.is_optional:
-                self._refusals.append(_MissedDeadLetter(state, found.queue.key, why))
-            elif found.queue.target_topic:  # later dead letters may have other publishers, so they go on
+            if found.queue.target_topic:  # later dead letters may have other publishers, so they go on
                 state.problem = why
             else:
                 self._fail(state, found.queue.key, why)
@@ -223,7 +212,7 @@ class _DeadLetterBatch:
             state.problem = str(refusal)
             return
         if refusals:
-            self._refusals.append(_MissedDeadLetter(state, key, refusals[key]))
+            state.problem = refusals[key]
             return
         (copy,) = copies
         if passed and not copy.to.is_alias:
@@ -252,29 +241,9 @@ class _DeadLetterBatch:
         state.waits_for.add(queue_key)
 
     async def write(self) -> None:
-        if self._by_partition:
-            await self._write_to_partitions()
-        self._resolve_refusals()
-
-    def _resolve_refusals(self) -> None:
-        """Decide what becomes of the dead letters that optional queues have refused.
-
-        Once another queue has the dead letter, the optional queue misses it, and counts that. Otherwise it waits until
-        too many wait in the source, and then ends like an unrouted one. So a subscriber cannot stop a queue whose dead
-        letters would be dropped without its binding."""
-        are_too_many_waiting = self._round.if_full is IfFull.EXCEED
-        may_wait = self._must_arrive or not are_too_many_waiting
-        for state, queue_key, reason in self._refusals:
-            if state.written_to:
-                state.written_to.add(queue_key)
-                self._writer.count_refusal(queue_key, reason)
-            elif may_wait or state.problem:
-                state.problem = state.problem or reason
-            else:
-                self._writer.count_refusal(queue_key, reason)
-
-    async def _write_to_partitions(self) -> None:
         """Write to all partitions at once. A slow write is left running, so that no dead letter is written twice."""
+        if not self._by_partition:
+            return
         writes = {
             self._begin_write(dead_letters): dead_letters for dead_letters in self._by_partition.values()
         }
@@ -303,7 +272,7 @@ class _DeadLetterBatch:
             if failure is None:
                 state.written_to.add(queue_key)
             elif isinstance(failure, SubscriberRefusal):
-                self._refusals.append(_MissedDeadLetter(state, queue_key, failure))
+                state.problem = failure
             elif isinstance(failure, QueueFull) and self._round.if_full is IfFull.REFUSE:
                 state.problem = failure
                 overflowed.append(copy.entry)

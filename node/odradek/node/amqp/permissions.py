@@ -137,8 +137,8 @@ class DeadLetterPermissions:
     ) -> tuple[list[ReachedQueue], list[RefusedQueue]]:
         """Return the queues that get a dead letter, and those that refuse it.
 
-        It waits for those that refuse it, unless they are optional. No client could be told of a refusal. So an alias
-        is optional if the dead letter has another intended destination."""
+        It waits for those that refuse it. An alias beside a queue is optional, so that a dead letter which its topic
+        refuses does not make all later ones wait in the source."""
         permitted = []
         refused = []
         for one in reached:
@@ -148,26 +148,14 @@ class DeadLetterPermissions:
                 refused.append(RefusedQueue(one, str(refusal)))
             else:
                 permitted.append(one)
-        if not self._exchange.name:
-            return permitted, refused
-        intended = [one.queue for one in permitted if self._is_intended(one)]
-        if any(not queue.target_topic for queue in intended):
+        if self._exchange.name and any(not one.queue.target_topic for one in permitted):
             permitted = [_with_optional_alias(one) for one in permitted]
-        if checks_each_queue(self._ports):
-            refused = [_with_optional(one, is_optional=False) for one in refused]
-        elif intended:
-            refused = [_with_optional(one, is_optional=True) for one in refused]
         return permitted, refused
 
     def allows_name(self, queue: DeclaredQueueRecord) -> bool:
         """Whether a dead letter may reach a queue by its name. It must be no alias, so the publisher does not count."""
         permitted, _ = self.decide([ReachedQueue(queue, False, False)], self.declarer, has_expired=False)
         return bool(permitted)
-
-    def _is_intended(self, reached: ReachedQueue) -> bool:
-        """Whether a queue is where the dead letters are meant to go, and not another team's subscription to them."""
-        is_of_declarer = reached.queue.principal == self._source.principal and not reached.queue.target_topic
-        return is_of_declarer or not reached.is_optional
 
     def _check(self, queue: DeclaredQueueRecord, publisher: RequestContext, has_expired: bool) -> None:
         if checks_each_queue(self._ports):
@@ -205,10 +193,6 @@ def declarer_of(ports: CallPorts, queue: DeclaredQueueRecord) -> RequestContext:
 
 def _with_optional_alias(reached: ReachedQueue) -> ReachedQueue:
     return reached._replace(is_optional=True) if reached.queue.target_topic else reached
-
-
-def _with_optional(refused: RefusedQueue, *, is_optional: bool) -> RefusedQueue:
-    return refused._replace(reached=refused.reached._replace(is_optional=is_optional))
 
 
 def _is_generated(queue: DeclaredQueueRecord) -> bool:

@@ -19,9 +19,7 @@ class DeadLetterState:
 
     reason: str
     written_to: set[str] = field(default_factory=set)
-    """The queues that have the dead letter, and get none if the attempt is repeated.
-
-    Once a queue has it, the optional queues that have refused it are added, so that each counts that once."""
+    """The queues that have the dead letter, and get none if the attempt is repeated."""
     problem: str = ""
     """Why the attempt must be repeated, or ""."""
     waits_for: set[str] = field(default_factory=set)
