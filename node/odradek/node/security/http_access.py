@@ -70,6 +70,11 @@ class HttpAccess:
         return self._mode == "auto" and not self._credential()
 
     @property
+    def is_for_this_machine(self) -> bool:
+        """Whether clients on other machines get only metrics and health checks."""
+        return self.is_automatic_and_open and not self._writes_anywhere
+
+    @property
     def is_read_only(self) -> bool:
         if self.is_automatic_and_open:
             return not (self._writes_anywhere or self._is_local())
@@ -128,17 +133,17 @@ class HttpAccess:
             return f"only metrics and health checks, no client may read records or write ({why})"
         if credential := self._credential():
             who = f"every user with {credential}"
+        elif self._is_local() or self.is_for_this_machine:
+            who = "anyone on this machine or behind its proxies"
         else:
-            who = (
-                "anyone on this machine or behind its proxies"
-                if self._is_local()
-                else "anyone who reaches it"
-            )
+            who = "anyone who reaches it"
         what = "read records, but not write" if self.is_read_only else "read records, write and delete"
         if not credential:
             what += ", without a login"
         if self._config.value("authorizer.class.name"):
             what += ", as far as ACLs allow"
+        if self.is_for_this_machine and not self._is_local():
+            what += ", and other machines get only metrics and health checks"
         mode = self._config.http_api
         setting = "odradek.http.api" if self._is_set or mode == "auto" else "odradek.http.api.default"
         return f"{who} may {what} ({setting}={mode})"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from http import HTTPStatus
+from typing import Final
 
 from starlette.requests import Request
 
@@ -11,12 +12,17 @@ from odradek.common.addresses import format_address
 from odradek.node.api.grpc.refusal import refused
 from odradek.node.api.http import policy
 from odradek.node.api.http.security import NotIdentifiedError, authorization_of, identify
-from odradek.node.api.http.sessions import BrowserSessions
+from odradek.node.api.http.sessions import BrowserLogin, BrowserSessions
 from odradek.node.config.listeners import HTTP_LISTENER
 from odradek.node.node import Node
 from odradek.node.requests.context import RequestContext
 from odradek.node.security.http_access import HttpAccess
 from odradek.proto.kafka.errors import ErrorCode
+
+_PASSWORD_CHANGED: Final = "your password has changed"
+_USER_DELETED: Final = "your user has been deleted"
+_DISCONNECTED: Final = "an administrator has ended your session"
+_TOKEN_ENDED: Final = "your token has expired, or was revoked"
 
 
 class HttpLogins:
@@ -30,17 +36,16 @@ class HttpLogins:
         node.authenticator.open_logins.add(self._end_sessions)
 
     def _end_sessions(self, principal: str) -> int:
-        return self._sessions.end_all_of(principal, self._node.elapsed_ms())
+        return self._sessions.end_all_of(principal, self._node.elapsed_ms(), _DISCONNECTED)
 
     async def admit(self, request: Request, access: HttpAccess | None = None) -> RequestContext:
         """Return the context for the calls of a request's client, by default to the HTTP API. Raises StatusError."""
-        self.check_serving(access)
         node = self._node
-        authorization = authorization_of(request)
-        if self.uses_sasl and (session := _session_of(request)):
-            authorization = self._sessions.authorization_of(session, node.elapsed_ms())
-            if authorization is None:
-                raise refused(ErrorCode.SASL_AUTHENTICATION_FAILED, "the session has ended: log in again")
+        self.check_serving(access)
+        policy.check_origin(access or node.http_access, request)
+        session = _session_of(request) if self.uses_sasl else ""
+        of_session = self._login_of(session) if session else None
+        authorization = of_session.authorization if of_session else authorization_of(request)
         try:
             login = await identify(node, request, authorization)
         except NotIdentifiedError as error:
@@ -48,8 +53,11 @@ class HttpLogins:
                 raise refused(ErrorCode.BROKER_NOT_AVAILABLE, str(error)) from None
             if error.status is HTTPStatus.FORBIDDEN:
                 raise policy.denied(str(error)) from None
-            self._sessions.end(_session_of(request))
-            raise refused(ErrorCode.SASL_AUTHENTICATION_FAILED, str(error)) from None
+            cause = str(error)
+            if of_session:
+                cause = _PASSWORD_CHANGED if of_session.salts else _TOKEN_ENDED
+                self._sessions.end(session, cause)
+            raise refused(ErrorCode.SASL_AUTHENTICATION_FAILED, cause) from None
         local_host, local_port = request.scope["server"] or ("", 0)
         client_id = request.headers.get("client-id")
         return RequestContext(
@@ -62,6 +70,23 @@ class HttpLogins:
             client_host=request.state.peer_host,
             is_token_login=login.is_token,
         )
+
+    def _login_of(self, session: str) -> BrowserLogin:
+        """Return the login that began a session. Raises StatusError, with the cause, if the session has ended."""
+        login = self._sessions.find(session, self._node.elapsed_ms())
+        if login is not None:
+            salts = self._salts_of(login.principal)
+            # One is enough, because the mechanisms get a new password one after the other.
+            if not login.salts or login.salts & salts:
+                return login
+            self._sessions.end(session, _PASSWORD_CHANGED if salts else _USER_DELETED)
+        raise refused(ErrorCode.SASL_AUTHENTICATION_FAILED, self._sessions.why_ended(session))
+
+    def _salts_of(self, principal: str) -> frozenset[bytes]:
+        """Return the salts of a SCRAM user. They change whenever a password is set, also an earlier one."""
+        authenticator, user = self._node.authenticator, principal.removeprefix("User:")
+        found = (authenticator.users.find(user, one) for one in authenticator.listeners[HTTP_LISTENER].scram)
+        return frozenset(credential.salt for credential in found if credential)
 
     def check_serving(self, access: HttpAccess | None = None) -> None:
         """Raise StatusError if this node has not joined its cluster, or does not offer the API."""
@@ -77,12 +102,13 @@ class HttpLogins:
         if _session_of(request):  # or a session could live for ever
             raise refused(ErrorCode.SASL_AUTHENTICATION_FAILED, "log in with a password or a token")
         client = await self.admit(request)
-        return self._sessions.begin(
-            client.principal, authorization_of(request) or "", self._node.elapsed_ms()
-        )
+        authorization = authorization_of(request) or ""
+        has_password = authorization.lower().startswith("basic") and not client.is_token_login
+        salts = self._salts_of(client.principal) if has_password else frozenset()
+        return self._sessions.begin(client.principal, authorization, self._node.elapsed_ms(), salts)
 
     def end_session(self, request: Request) -> None:
-        self._sessions.end(_session_of(request))
+        self._sessions.end(_session_of(request), "you have logged out")
 
 
 def _session_of(request: Request) -> str:

@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
-from grpc import StatusCode
+from typing import Final
 
+from grpc import StatusCode
+from starlette.requests import Request
+
+from odradek.common.addresses import is_loopback
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.node import Node
 from odradek.node.security.http_access import HttpAccess
 from odradek.proto.kafka.errors import ErrorCode
+
+_OF_PROXIES: Final = ("forwarded", "x-forwarded-for", "x-real-ip")
 
 
 def denied(message: str) -> StatusError:
@@ -23,6 +29,25 @@ def check_offered(access: HttpAccess) -> None:
             " Give it some, with HTTP:SASL_SSL in listener.security.protocol.map, or set odradek.http.api to read-only"
             " or read-write to admit all clients as User:ANONYMOUS"
         )
+
+
+def check_origin(access: HttpAccess, request: Request) -> None:
+    """Raise StatusError if a client without a login is on another machine, and no setting allows that."""
+    if access.is_for_this_machine and not _is_from_this_machine(request):
+        raise denied(
+            "the HTTP listener of this node has no logins, so it gives only metrics and health checks to clients"
+            " outside its machine or container. Give it logins, or set odradek.http.api to read-only or read-write"
+            " (in a container, KAFKA_ODRADEK_HTTP_API) to let everyone who reaches this port read all records"
+        )
+
+
+def _is_from_this_machine(request: Request) -> bool:
+    """The node's end of the connection counts too, because a service mesh connects from a loopback address."""
+    local_host, _ = request.scope["server"] or ("", 0)
+    is_forwarded = any(name in request.headers for name in _OF_PROXIES)
+    hosts = local_host, request.state.peer_host
+    # A listener on [::] sees the clients of IPv4 with this prefix.
+    return not is_forwarded and all(is_loopback(host.removeprefix("::ffff:")) for host in hosts)
 
 
 def check_writable(node: Node, what: str) -> None:

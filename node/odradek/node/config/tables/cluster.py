@@ -172,8 +172,9 @@ ROWS = (
     Row("odradek.http.api", "STRING", "auto", "auto|off|read-only|read-write", SUPPORTED,
         doc="Whether the web console and the HTTP API are off, can only read, or can also make changes. `auto` means"
         " `read-write` if the HTTP listener requires authentication or has a loopback address such as 127.0.0.1, and"
-        " `read-only` otherwise. However, `auto` means `off` if other listeners require authentication and the HTTP"
-        " listener does not. In a cluster created before Odradek 0.3.0, the default is `off` on nodes that set"
+        " `read-only` otherwise. However, if the HTTP listener requires no authentication, `auto` means `off` for"
+        " clients on other machines, and for all clients if other listeners require authentication."
+        " In a cluster created before Odradek 0.3.0, the default is `off` on nodes that set"
         " odradek.http.listener."),
     Row("odradek.http.api.default", "STRING", "auto", "auto|read-only|read-write", SUPPORTED,
         doc="Value to use if odradek.http.api is not set. A cluster created before 0.3.0 ignores this setting, so that"
@@ -209,9 +210,9 @@ ROWS = (
         " to the bytes that a node receives for such moves."),
     Row("odradek.schema.registry", "STRING", "auto", "auto|auto-write|off|read-only|read-write", SUPPORTED,
         doc="Whether the schema registry is off, only serves schemas, or also accepts changes. With `auto`, the"
-        " registry allows the same access as odradek.http.api. `auto-write` differs from `auto` in one case: where"
-        " odradek.http.api=auto makes the console read-only, the registry still accepts changes from anyone, without"
-        " authentication."),
+        " registry allows the same access as odradek.http.api. `auto-write` differs from `auto` in one case: with"
+        " odradek.http.api=auto in a cluster without authentication, the registry serves schemas to anyone and accepts"
+        " their changes, also from other machines."),
     Row("odradek.storage.open.files.max", "INT", "16384", ">=16", SUPPORTED,
         doc="Maximum number of partition files that the node keeps open. It opens other files on demand. The"
         " files get a quarter of `ulimit -n`, and up to three quarters while connections do not need them."),

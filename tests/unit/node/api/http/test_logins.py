@@ -54,11 +54,30 @@ async def test_a_session_ends_with_the_logout_the_password_and_the_time(start, w
     assert (await (await logged_in(api, basic("root"))).post("ListTopics")).status == 401
 
 
+async def test_an_unused_session_stays_ended_and_names_the_cause(start, with_logins):
+    api = await start(with_logins)
+    root = api.with_headers(authorization=basic("root"))
+
+    async def causes(session):
+        return {(await session.post("ListTopics")).json.get("message") for _ in range(2)}
+
+    await root.ok("SetUser", {"name": "bob", "password": "first"})
+    before = await logged_in(api, basic("bob", "first"))
+    for password in "second", "first":
+        await root.ok("SetUser", {"name": "bob", "password": password})
+    after = await logged_in(api, basic("bob", "first"))
+    assert await causes(before) == {"your password has changed"}
+    assert await causes(after) == {None}
+    await root.ok("DeleteUser", {"name": "bob"})
+    assert await causes(after) == {"your user has been deleted"}
+
+
 def test_who_fills_the_table_of_sessions_pushes_out_only_their_own(monkeypatch):
     monkeypatch.setattr(sessions, "SESSIONS_MAX", 5)
     table = sessions.BrowserSessions()
     begun = [table.begin(user, user, 0) for user in "abb" + "c" * 50 + "d"]
-    assert "".join(filter(None, (table.authorization_of(one, 1) for one in begun))) == "abccd"
+    kept = filter(None, (table.find(one, 1) for one in begun))
+    assert "".join(one.authorization for one in kept) == "abccd"
 
 
 @pytest.mark.parametrize(
@@ -156,8 +175,7 @@ async def test_a_waiting_read_gives_nothing_to_a_login_that_has_ended(start, wit
     root = api.with_headers(authorization=basic("root"))
     await root.ok("CreateTopic", {"name": "t"})
     await root.ok("SetUser", {"name": "bob", "password": "first"})
-    await grant(api.node, "bob", "READ TOPIC t")
-    await grant(api.node, "alice", "READ TOPIC t")
+    await grant(api.node, "*", "READ TOPIC t")  # bob's own ACLs would go with him
     leaving, staying = [await logged_in(api, basic("alice")) for _ in range(2)]
     readers = leaving, api.with_headers(authorization=basic("bob", "first")), staying
     tail = {"topic": "t", "waitMs": 60_000}

@@ -1,12 +1,18 @@
 """`odradek.http.api`: when the API is read-only, refused or off."""
 
+from contextlib import nullcontext
+from types import SimpleNamespace
+
 import pytest
+from starlette.requests import Request
 from tests.support.clients.http_api import PATHS, UNARY
 from tests.support.security.grpc_permissions import ROWS, START, G, Q, begin, call
 from tests.support.security.kafka_permissions import AUTHORIZER
 from tests.support.security.secured import basic, secured
 from tests.support.waiting import until
 
+from odradek.node.api.grpc.refusal import StatusError
+from odradek.node.api.http import policy
 from odradek.node.api.json_api.read_only import READING
 
 NOT_READING = """
@@ -78,6 +84,35 @@ async def test_the_address_and_the_logins_decide(start, with_logins, address, mo
     said = api.server.http_access
     assert ("but not write" if is_read_only else "write and delete") in said
     assert ("every user with a login" if has_logins else "without a login") in said
+
+
+@pytest.mark.parametrize(
+    ("local", "peer", "is_admitted"),
+    [
+        ("127.0.0.1", "127.0.0.1", True),
+        ("::ffff:127.0.0.1", "::ffff:127.0.0.1", True),
+        ("192.0.2.1", "192.0.2.2", False),
+        ("127.0.0.1", "192.0.2.2", False),
+        ("192.0.2.1", "127.0.0.6", False),
+    ],
+)
+def test_both_ends_of_a_connection_without_a_login_must_be_loopback(local, peer, is_admitted):
+    request = Request({"type": "http", "headers": [], "server": (local, 1), "state": {"peer_host": peer}})
+    with nullcontext() if is_admitted else pytest.raises(StatusError):
+        policy.check_origin(SimpleNamespace(is_for_this_machine=True), request)
+
+
+@pytest.mark.parametrize(
+    ("mode", "status"), [("auto", 403), pytest.param("read-only", 200, marks=pytest.mark.ci)]
+)
+async def test_another_machine_gets_only_metrics_and_health_unless_a_mode_is_set(start, mode, status):
+    api = await start({"odradek.http.listener": "0.0.0.0:0", "odradek.http.api": mode})
+    api = api.with_headers(x_forwarded_for="192.0.2.2")
+    answers = [await api.post("ListTopics"), await api.post("/console/findings")]
+    answers += [await api.send("GET", path) for path in ("/api/queues", "/subjects")]
+    assert {one.status for one in answers} == {status}
+    assert ("odradek.http.api" in (await api.ok("/console/session"))["refusal"]) == (status == 403)
+    assert {(await api.send("GET", path)).status for path in ("/metrics", "/healthz/ready")} == {200}
 
 
 @pytest.mark.parametrize(("mode", "status"), [("auto", 403), ("read-only", 200)])
