@@ -132,8 +132,9 @@ class SecurityServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DeleteUser(self, request, context):
-        """Deletes a user's SCRAM password, access keys and delegation tokens, and closes the connections of the user's
-        clients. Keeps the user's ACLs and quotas. Fails with NOT_FOUND for an unknown user.
+        """Deletes a user's SCRAM password, ACLs, quotas, access keys and delegation tokens, and closes the connections of the
+        user's clients. If the name can still be used in another way, such as with a certificate, its denials and quotas
+        stay. Fails with NOT_FOUND for an unknown user.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -39,6 +39,8 @@ The command closes connections of Kafka, AMQP, SQS and SNS clients, gRPC streams
 and connections between nodes. Clients whose credentials are still valid connect again, so first
 change the password. The command names each node that has not confirmed, and then exits with 5.""",
     "delete": """\
+If the name can still be used in another way, such as with a certificate, its denials and quotas stay.
+
 If you delete a super user (a user with every permission), the command warns when at most five super
 users with a password remain. Deleting your own user could lock everyone out. In a script, that
 deletion therefore needs --yes, unless the command can confirm that another super user remains.""",
@@ -58,7 +60,7 @@ def fill(parser: CommandParser) -> None:
     delete = verbs.add(
         "delete",
         _delete,
-        "delete users with their keys, and close their connections; their ACLs and quotas stay",
+        "delete users with their ACLs, quotas, keys and tokens, and close their connections",
     )
     delete.add_argument("names", nargs="+", metavar="NAME", help="names of users")
     add_yes(delete)

@@ -7,15 +7,14 @@ from collections.abc import Iterator
 from typing import Final, cast
 
 from odradek.common.slices import run
-from odradek.node.api.grpc.admin import access_keys, disconnecting
+from odradek.node.api.grpc.admin import access_keys, disconnecting, user_deletion
 from odradek.node.api.grpc.arguments import non_empty, one_of, required, short_id
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
-from odradek.node.api.grpc.refusal import check, invalid, refused
+from odradek.node.api.grpc.refusal import check, invalid
 from odradek.node.gateway.admin.users import set_password
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.security.authentication.scram import MECHANISMS
-from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.acls import (
     CreateAclsRequest,
     DeleteAclsRequest,
@@ -37,7 +36,6 @@ from odradek.proto.kafka.messages.quotas import (
     DescribeClientQuotasResponse,
 )
 from odradek.proto.kafka.messages.scram import (
-    AlterUserScramCredentialsRequest,
     DescribeUserScramCredentialsRequest,
 )
 from odradek.v1 import security_service_pb2 as pb
@@ -70,16 +68,8 @@ async def set_user(call: GrpcCall, request: pb.SetUserRequest) -> pb.SetUserResp
 
 
 async def delete_user(call: GrpcCall, request: pb.DeleteUserRequest) -> pb.DeleteUserResponse:
-    name, has_existed = short_id(required(request.name, "name"), "name"), False
-    for mechanism in MECHANISMS.values():
-        asked = AlterUserScramCredentialsRequest()
-        asked.deletions = [asked.ScramCredentialDeletion(name=name, mechanism=mechanism.number)]
-        (result,) = (await call.send(asked)).results
-        if result.error_code != ErrorCode.RESOURCE_NOT_FOUND:
-            check(result.error_code, result.error_message, name=name)
-            has_existed = True
-    if not has_existed:
-        raise refused(ErrorCode.RESOURCE_NOT_FOUND, f"there is no user {name}", name=name)
+    name = short_id(required(request.name, "name"), "name")
+    await user_deletion.delete_user(call, name)
     return pb.DeleteUserResponse()
 
 
