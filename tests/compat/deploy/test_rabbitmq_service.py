@@ -71,6 +71,7 @@ def write_project(folder, packages, has_logins):
     if not has_logins:
         for name in LOGINS:
             del broker["rabbitmq"]["environment"][name]
+        broker["rabbitmq"]["environment"]["KAFKA_ODRADEK_HTTP_API"] = "read-only"
     program = {
         "image": BASE,
         "volumes": [f"{packages}:/packages:ro", "./tasks.py:/app/tasks.py:ro"],
@@ -84,7 +85,7 @@ def write_project(folder, packages, has_logins):
     project = {"services": broker | {"worker": worker, "flower": flower}, "volumes": {"odradek-data": None}}
     (folder / "compose.yaml").write_text(yaml.safe_dump(project))
     (folder / "tasks.py").write_text(TASKS)
-    (folder / "definitions.json").write_text(json.dumps(DEFINITIONS))
+    (folder / "definitions.json").write_text(json.dumps(DEFINITIONS | ({} if has_logins else {"users": []})))
 
 
 def lengths_in_flower():

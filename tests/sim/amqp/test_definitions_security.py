@@ -1,8 +1,10 @@
 """Users and permissions of a definitions file, and the permissions of the one who imports it."""
 
 import asyncio
+import hashlib
 import itertools
 import json
+from base64 import b64encode
 
 import pytest
 from tests.sim.amqp.staged_definitions import StagedDefinitions, binding, exchange, outcomes, queue
@@ -10,8 +12,11 @@ from tests.sim.amqp.teams import Teams, secured_stage
 from tests.sim.settings.stage import Stage
 
 from odradek.common.slices import finish
+from odradek.node.calls.call import ClientCall
+from odradek.node.config import ConfigError
 from odradek.node.definitions.at_start import StartDefinitions
 from odradek.node.definitions.plan import ObstacleCause
+from odradek.node.gateway.admin.users import set_password
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authentication.scram import MECHANISMS
 from odradek.node.security.authorization import acls
@@ -303,12 +308,51 @@ def test_a_prefix_never_covers_a_native_queue(teams, root):
     assert outcomes(root.load({"permissions": [permission("bob", teams.vhost)]})) == ["skipped"]
 
 
-def test_a_cluster_without_logins_skips_users():
+def hashed(name, password):
+    digest = hashlib.sha256(b"salt" + password.encode()).digest()
+    return {"name": name, "password_hash": b64encode(b"salt" + digest).decode()}
+
+
+def start_with(definitions, *users):
+    definitions.run(StartDefinitions("", json.dumps({"users": users}).encode()).load(definitions.node))
+
+
+def test_users_block_a_cluster_without_logins_except_for_the_usual_guest():
     with Stage() as stage:
-        file = {"users": [{"name": "a", "password": "a"}], "permissions": [permission("a", "/")]}
-        report = StagedDefinitions(stage).load(file)
-        assert outcomes(report) == ["skipped", "skipped"]
-        assert "no logins" in report.items[0].verdict.note
+        definitions = StagedDefinitions(stage)
+        for user in {"name": "a", "password": "a"}, hashed("a", "a"), {"name": "a"}, hashed("guest", "other"):
+            report = definitions.load({"users": [user], "permissions": [permission("a", "/")]})
+            assert outcomes(report) == ["blocking", "skipped"], user
+        assert outcomes(definitions.load({"users": [hashed("guest", "guest")]})) == ["skipped"]
+        stage.create("in-use")
+        with pytest.raises(ConfigError, match="would accept any password"):
+            start_with(definitions, hashed("a", "a"))
+
+
+def test_a_changed_hash_blocks_until_the_password_is_set(root):
+    def load(password, **options):
+        return outcomes(root.load({"users": [hashed("rotated", password)]}, **options))
+
+    async def set_to(password):
+        await set_password(ClientCall(root.node.call_ports, root.node.router.own, None), "rotated", password)
+
+    assert load("first") == ["skipped"]
+    root.run(set_to("first"))
+    assert load("second", is_dry_run=True) == load("second") == load("second") == ["blocking"]
+    with pytest.raises(ConfigError, match="odradek user set rotated"):
+        start_with(root, hashed("rotated", "second"))
+    root.run(set_to("second"))
+    assert load("second") == ["skipped"]
+    assert load("third") == load("first") == ["blocking"]
+    start_with(root, hashed("rotated", "first"))  # a node whose file is older
+    root.run(set_to("third"))
+    start_with(root, hashed("rotated", "third"))
+    assert load("second") == ["blocking"]
+
+
+def test_a_changed_hash_of_a_user_in_the_settings_must_fit_its_password(root):
+    found = [outcomes(root.load({"users": [hashed("bob", one)]})) for one in ("old", "wrong", "bob")]
+    assert found == [["skipped"], ["blocking"], ["skipped"]]
 
 
 def test_each_entry_needs_the_permissions_of_its_change_and_an_export_has_only_what_is_visible(

@@ -13,10 +13,13 @@ from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from typing import Final
 
+from odradek.common.addresses import is_loopback
 from odradek.node.config import jvm
 from odradek.node.config.backslashes import read_value
 from odradek.node.config.ignored import StartupNote
+from odradek.node.config.listeners import AMQP_LISTENER
 from odradek.node.config.locations import GivenSetting
+from odradek.node.config.node_config import NodeConfig
 from odradek.node.config.properties import unescape
 from odradek.node.config.providers import ProvidedSecret, read_secret
 from odradek.proto.kafka.config_types import ConfigError, Secret
@@ -49,7 +52,7 @@ _OF_BITNAMI: Final = {
 #: The variables that configure RabbitMQ's images, each with what to do instead. Its clients read others.
 _OF_RABBITMQ: Final = {
     r"RABBITMQ_DEFAULT_(USER|PASS)(_FILE)?": (
-        "without logins, the node accepts any name and password. To require them, see docs/secure/security.md"
+        "the first users come from KAFKA_ODRADEK_SCRAM_USERS, see docs/secure/authentication.md"
     ),
     r"RABBITMQ_DEFAULT_VHOST": "every virtual host exists without being created",
     r"RABBITMQ_(LOAD_DEFINITIONS|DEFINITIONS_FILE|(ADVANCED_)?CONFIG_FILES?|SERVER_ADDITIONAL_ERL_ARGS)": (
@@ -57,6 +60,9 @@ _OF_RABBITMQ: Final = {
     ),
     r"RABBITMQ_(SSL|MANAGEMENT_SSL)_\w+": "to use TLS, see docs/secure/security.md",
 }
+_RABBITMQ_PASSWORDS: Final = ("RABBITMQ_DEFAULT_PASS", "RABBITMQ_DEFAULT_PASS_FILE")
+#: The same in Bitnami's image of RabbitMQ. A developer's shell may have these for a client.
+_BITNAMI_RABBITMQ_PASSWORDS: Final = ("RABBITMQ_PASSWORD", "RABBITMQ_PASSWORD_FILE")
 
 #: Variables of the images, their start scripts, and of Kubernetes service links.
 _NOT_SETTINGS: Final = (
@@ -163,6 +169,25 @@ def _add_secret_files(
                 given[name] = GivenSetting(text, variable)
             except ConfigError as error:
                 raise ConfigError(f"{variable}: {error}") from None
+
+
+def refuse_rabbitmq_password(config: NodeConfig, environ: Mapping[str, str]) -> None:
+    """Raises `ConfigError` if a variable of RabbitMQ's images gives a password, and AMQP would accept any.
+
+    The node does not enforce it, because the other protocols reach the same messages and would stay open."""
+    if not config.is_broker or not config.amqp_listener or config.security_of(AMQP_LISTENER).uses_sasl:
+        return
+    variables = [*_RABBITMQ_PASSWORDS]
+    if not is_loopback(config.amqp_listener[0]):
+        variables += _BITNAMI_RABBITMQ_PASSWORDS
+    if variable := next(filter(environ.get, variables), None):
+        raise ConfigError(
+            f"{variable} is not supported, and AMQP would accept any password. To require logins on all ports, replace"
+            " it with KAFKA_ODRADEK_SCRAM_USERS=SCRAM-SHA-512=[name=NAME,password=PASSWORD],"
+            " KAFKA_SASL_ENABLED_MECHANISMS=SCRAM-SHA-512 and KAFKA_ODRADEK_AMQP_LISTENER=0.0.0.0:5672, and make the"
+            " Kafka listener SASL_PLAINTEXT or SASL_SSL, as in KAFKA_ADVERTISED_LISTENERS=SASL_PLAINTEXT://HOST:9092"
+            ' (see "Replace a RabbitMQ image" in deploy/README.md). To run without logins, remove the variable'
+        )
 
 
 def refuse_bitnami_security(protocols: Collection[str], environ: Mapping[str, str]) -> None:

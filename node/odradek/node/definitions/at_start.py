@@ -4,7 +4,8 @@ Every node loads them for itself, after it has been unfenced and before it serve
 to be ready, only for them to join, so nodes that start together cannot block each other. They make the same changes,
 each of which may be repeated.
 
-A new cluster starts with the whole file or not at all. Once it is in use, only an invalid file stops a start.
+A new cluster starts with the whole file or not at all. Once it is in use, a start stops only for an invalid file, and
+for a user whose password would not be the one that admits clients.
 """
 
 from __future__ import annotations
@@ -93,7 +94,7 @@ class StartDefinitions:
         return report
 
     async def _load_into_used_cluster(self, node: Node) -> Report:
-        """Raise only for an invalid file. Clients depend on this node, whatever has become of the cluster."""
+        """Raise only for a fault of the file. Clients depend on this node, whatever has become of the cluster."""
         options = ImportOptions(is_at_start=True, skips_conflicts=True)
         report = await self._import(node, options, give_up_s=after(_PATIENCE_S))
         if not report.is_applied and not _awaits_cluster(report):

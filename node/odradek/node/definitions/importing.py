@@ -129,7 +129,7 @@ class _ImportRun:
         vhosts = VhostChecker(scope, levels)
         native = NativeChecker(scope, levels)
         topology = TopologyChecker(scope, levels, vhosts, native)
-        security = SecurityChecker(scope, self._contents, topology)
+        security = SecurityChecker(scope, levels, self._contents, topology)
         return {
             Section.VHOSTS: vhosts.check,
             Section.GLOBAL_PARAMETERS: unserved.check_global_parameter,

@@ -7,7 +7,7 @@ them too.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from hashlib import sha256
 from typing import Final
 
@@ -67,7 +67,11 @@ def may_narrow(scope: ImportScope, entry: FileEntry) -> bool:
 
 async def note_loaded(node: Node, report: Report) -> None:
     """Store the notes for the entries of a start's report. Raises RequestError."""
-    notes = await slices.run(_changed_notes(node, report))
+    await store_notes(node, await slices.run(_changed_notes(node, report)))
+
+
+async def store_notes(node: Node, notes: Mapping[str, str]) -> None:
+    """Raises RequestError."""
     names = list(notes)
     for first in range(0, len(names), _NOTES_AT_ONCE):
         await node.data_format.require_level(SCHEMAS_LEVEL)

@@ -5,7 +5,8 @@ already, a password is never replaced, and a user who exists gets permissions on
 or no entry for that user.
 
 An entry that takes an access away is never passed over. A narrower permission replaces the user's ACLs in its virtual
-host. Whatever else would have to change, such as a password, makes the entry block.
+host. Whatever else would have to change, such as a password, makes the entry block. So does a user whose password AMQP
+would not ask for.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ from odradek.common.slices import Steps
 from odradek.node.amqp.json_forms import FormError, described, text_of
 from odradek.node.amqp.routing import PREDECLARED
 from odradek.node.calls.call import CallError, check
+from odradek.node.config.listeners import AMQP_LISTENER
+from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.once import left_so, may_narrow, was_removed
 from odradek.node.definitions.plan import (
     UNCHANGED,
@@ -30,6 +33,7 @@ from odradek.node.definitions.plan import (
     EntryVerdict,
     FileEntry,
     ImportScope,
+    blocking,
     repeated,
     skipped,
     to_create,
@@ -45,9 +49,11 @@ from odradek.node.definitions.security.narrowing import (
     is_within,
     on_groups,
 )
+from odradek.node.definitions.security.password_hashes import HashHistory, is_hash_of
 from odradek.node.definitions.security.patterns import ALL_NAMES, UntranslatableError, matched_by
 from odradek.node.definitions.topology import TopologyChecker
 from odradek.node.gateway.admin.users import set_password
+from odradek.node.metadata.data_levels import SCHEMAS_LEVEL
 from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authentication.scram import MECHANISMS
@@ -62,6 +68,10 @@ _RESERVED_USERS: Final = {
     "*": "in an ACL, this name stands for all users",
 }
 _NO_LOGINS: Final = "this cluster has no logins, so any name and password will do"
+_ANY_PASSWORD: Final = (
+    "AMQP has no logins here, and would accept any password: turn on logins (docs/secure/authentication.md), or"
+    " remove the users from the file"
+)
 _BY_HAND: Final = "grant what it needs with `odradek acl add`"
 _DELETE_BY_HAND: Final = "delete with `odradek acl delete` what it must not have, or remove this entry"
 _REMOVE_EMPTY: Final = "remove the empty field from this entry, so that it leaves the password alone"
@@ -77,8 +87,11 @@ log = logging.getLogger(__name__)
 class SecurityChecker:
     """Compares a file's users, topic permissions and permissions with the cluster's, in this order."""
 
-    def __init__(self, scope: ImportScope, contents: Contents, topology: TopologyChecker) -> None:
+    def __init__(
+        self, scope: ImportScope, levels: DataLevels, contents: Contents, topology: TopologyChecker
+    ) -> None:
         self._scope = scope
+        self._levels = levels
         self._node = scope.node
         self._contents = contents
         self._topology = topology
@@ -108,10 +121,48 @@ class SecurityChecker:
         first = self._first_users.setdefault(name, entry)
         if first is not entry:
             return repeated(first.place, is_same=first.fields == entry.fields)
+        password, password_hash = _password_of(entry), _hash_of(entry)
+        if self._is_left_open(name, password, password_hash):
+            return blocking(_ANY_PASSWORD)
         if reason := self._why_no_user(name):
             return skipped(reason)
-        password = _password_of(entry)
         await self._begin("AlterUserScramCredentials")
+        if password_hash and not password:
+            return await self._check_hashed_user(entry, name, password_hash)
+        return await self._check_named_user(entry, name, password)
+
+    def _is_left_open(self, name: str, password: str, password_hash: str) -> bool:
+        """Whether anybody could connect in place of a user, whom RabbitMQ would ask for a secret."""
+        is_usual_guest = name == "guest" and (password == "guest" or is_hash_of(password_hash, "guest"))
+        if is_usual_guest or self._scope.options.vhost is not None:
+            return False
+        config = self._node.config
+        if self._node.authenticator.listeners and not config.amqp_listener:
+            return False
+        security = config.security_of(AMQP_LISTENER)
+        return not (security.uses_sasl if password or password_hash else security.authenticates_clients)
+
+    async def _check_hashed_user(self, entry: FileEntry, name: str, password_hash: str) -> EntryVerdict:
+        history = HashHistory(self._scope, name, password_hash)
+        listeners = self._node.authenticator.listeners.values()
+        in_settings = [one.passwords[name] for one in listeners if name in one.passwords]
+        is_current = bool(in_settings) and all(is_hash_of(password_hash, one) for one in in_settings)
+        if self._exists(name) and history.has_outdated_password and not is_current:
+            await history.note_refusal()
+            how = "in the nodes' JAAS entry" if in_settings else f"with `odradek user set {name}`"
+            return blocking(
+                "its password_hash differs from the last import's, and the old password would stay valid: set the new"
+                f" one {how}, and load the file again"
+            )
+        verdict = await self._check_named_user(entry, name, "")
+        assert verdict.change is None, verdict
+        change = history.acceptance()
+        if change is None or verdict.outcome is EntryOutcome.BLOCKING:
+            return verdict
+        await self._levels.check(SCHEMAS_LEVEL)  # that of notes
+        return verdict._replace(change=change)
+
+    async def _check_named_user(self, entry: FileEntry, name: str, password: str) -> EntryVerdict:
         if self._exists(name):
             return await self._compare_user(entry, name, password)
         if was_removed(self._scope, Section.USERS, entry):
@@ -155,10 +206,7 @@ class SecurityChecker:
                 " delete its ACLs on the cluster, or give it the tag"
             )._replace(is_settled=bool(password))
         if not password:
-            return skipped(
-                "it exists, and the file has no password that shows it to be the same user. If its hash has changed,"
-                " run `odradek user set`"
-            )
+            return skipped("it exists, and the file has no password that shows it to be the same user")
         return UNCHANGED
 
     def _is_administrator(self, name: str) -> bool:
@@ -532,6 +580,14 @@ def _password_of(entry: FileEntry) -> str:
             f"'password' must be a text in quotes, of one line and up to {_PASSWORD_LENGTH_MAX} characters"
         )
     return password
+
+
+def _hash_of(entry: FileEntry) -> str:
+    """No error shows the value."""
+    password_hash = entry.fields.get("password_hash") or ""
+    if not isinstance(password_hash, str):
+        raise FormError("'password_hash' must be a text in quotes")
+    return password_hash
 
 
 def _clears_password(entry: FileEntry) -> bool:

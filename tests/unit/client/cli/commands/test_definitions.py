@@ -55,7 +55,9 @@ def test_a_node_does_not_start_with_a_blocking_entry_and_names_all(tmp_path):
 
 
 def test_the_variables_of_rabbitmqs_image_get_a_warning():
-    loaded = load_config(environ={"RABBITMQ_DEFAULT_PASS": "secret", "RABBITMQ_URL": "amqp://"})
+    environ = {"RABBITMQ_DEFAULT_PASS": "secret", "RABBITMQ_URL": "amqp://"}
+    logins = "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,AMQP:SASL_PLAINTEXT"
+    loaded = load_config(environ=environ, assignments=["odradek.amqp.listener=0.0.0.0:5672", logins])
     (warning,) = [note.text for note in loaded.notes if "RABBITMQ" in note.text]
     assert warning.startswith("Odradek ignores RABBITMQ_DEFAULT_PASS: ")
     assert "secret" not in warning
