@@ -2,7 +2,7 @@
 
 The initial users of `odradek.scram.users` are valid in a cluster that has never had a user, and the active controller
 writes them to the log. Those of `odradek.scram.recovery.users` always are: a controller stores them before it
-serves."""
+serves. It leaves a note for each password, so that a forgotten setting cannot bring one back."""
 
 from __future__ import annotations
 
@@ -20,6 +20,8 @@ from odradek.node.cluster.data_format import DataFormatUpgrade
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.operations import TIMEOUT_MS, ControllerError
+from odradek.node.metadata.data_levels import SCHEMAS_LEVEL
+from odradek.node.metadata.image import MIGRATION_NOTES
 from odradek.node.metadata.records import ControllerResult
 from odradek.node.metadata.tables import NO_SCRAM_USER, ScramRecord
 from odradek.node.requests.router import Router, after
@@ -29,11 +31,13 @@ from odradek.node.security.authentication.sasl import TryLaterError
 from odradek.node.security.authentication.scram import Credential, ScramMechanism
 from odradek.proto.kafka.codec import decode_exactly, encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import RestoreMetadataRequest
 from odradek.proto.kafka.messages.scram import AlterUserScramCredentialsRequest
 
 STARTING: Final = "this node is starting, and does not know the users of the cluster yet"
 _RECOVERY: Final = "odradek.scram.recovery.users"
 _RETRY_S: Final = 0.5
+_NOTE_HASH: Final = scram.MECHANISMS["SCRAM-SHA-256"]
 
 _Given = dict[str, dict[ScramMechanism, Credential]]
 """The credentials that a setting defines, by user and mechanism."""
@@ -180,9 +184,12 @@ class ScramUsers:
         self._review()
 
     async def recover(self, router: Router, audit: Audit, current: Callable[[], Awaitable[None]]) -> None:
-        """Stores the passwords of `odradek.scram.recovery.users`, and retries until the cluster has them."""
+        """Stores the passwords of `odradek.scram.recovery.users`, and retries until the cluster has them.
+
+        Raises ConfigError for a password that was set in this way before, and has been replaced since."""
         if not self._recovered:
             return
+        notes = self._notes_of_recovery()
         for user, credentials in self._recovered.items():
             for mechanism, credential in credentials.items():
                 request = _upsertion(user, mechanism, credential)
@@ -197,11 +204,44 @@ class ScramUsers:
                     await asyncio.sleep(_RETRY_S)
                 if "change" in audit.events:
                     await run(audit.changes(router.own, request, response))
+        if notes and self._controller.image.data_level >= SCHEMAS_LEVEL:  # that of notes
+            note = RestoreMetadataRequest.Note(names=notes, values=["used"] * len(notes))
+            noting = RestoreMetadataRequest(migration_notes=[note])
+            while error := (await router.send(router.own, noting, after(TIMEOUT_MS / 1000))).error_code:
+                self._failures.warn(
+                    _RECOVERY, "the use of %s is not noted yet: %s", _RECOVERY, ErrorCode(error).name
+                )
+                await asyncio.sleep(_RETRY_S)
         await current()
-        text = "%s has set the password of %s, and does so at each start: remove this setting now"
+        text = "%s has set the password of %s: remove this setting now"
         log.warning(text, _RECOVERY, ", ".join(self._recovered))
         self._recovered = {}
         self._review()
+
+    def _notes_of_recovery(self) -> list[str]:
+        """Returns the names of the notes for the passwords to recover. Raises ConfigError if one is used up."""
+        image, notes = self._controller.image, []
+        for user, credentials in self._recovered.items():
+            for mechanism, credential in credentials.items():
+                password = credential.password
+                if self._is_own_login(user, password):
+                    continue  # it is not temporary, and the controllers may need it again
+                salt = f"{image.cluster_id} {user}".encode()
+                note = f"recovered {_NOTE_HASH.stretch(password, salt, scram.ITERATIONS_MIN).hex()}"
+                valid = _credential(image.scram.get(user, NO_SCRAM_USER), mechanism)
+                if note in image.config(*MIGRATION_NOTES) and not (
+                    valid and mechanism.matches(password, valid)
+                ):
+                    raise ConfigError(
+                        f"{_RECOVERY} would bring back a password of {user} that has been replaced: remove this"
+                        " setting. To recover the user again, give it a new password"
+                    )
+                notes.append(note)
+        return notes
+
+    def _is_own_login(self, user: str, password: str) -> bool:
+        own = (one for users in self._own.values() for one in users.get(user, {}).values())
+        return any(one.password == password for one in own)
 
     async def write_initial_users(self) -> None:
         """Writes the users of `odradek.scram.users` to the log, unless it has ever had one. Raises ControllerError."""

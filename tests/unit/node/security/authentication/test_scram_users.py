@@ -139,7 +139,8 @@ async def test_controllers_recover_the_user_with_which_they_log_in_to_each_other
     await asyncio.gather(*cluster.boot(1, 2, voters=(1, 2)))
     await cluster.alter(deletions=[deletion("node")])
     await asyncio.gather(cluster.stop(1), cluster.stop(2))
-    recovery = {"odradek.scram.recovery.users": "SCRAM-SHA-256=[name=node,password=first]"}
+    users = "SCRAM-SHA-256=[name=node,password=first],SCRAM-SHA-256=[name=admin,password=temporary]"
+    recovery = {"odradek.scram.recovery.users": users}
     audit = cluster.folder / "audit.log"
     await asyncio.gather(
         *cluster.boot(1, 2, voters=(1, 2), more=recovery | {"odradek.audit.log": str(audit)})
@@ -150,6 +151,23 @@ async def test_controllers_recover_the_user_with_which_they_log_in_to_each_other
     await until(lambda: len({node._node.image.applied_index for node in cluster.servers.values()}) == 1)
     for number in 1, 2:
         assert (await cluster.login(number, "node", "new"))[0] == E.NONE
+
+
+@pytest.mark.ci
+async def test_a_forgotten_recovery_setting_does_not_bring_its_password_back(cluster):
+    async def boot_with(password):
+        recovery = {"odradek.scram.recovery.users": f"SCRAM-SHA-256=[name=admin,password={password}]"}
+        await asyncio.gather(*cluster.boot(1, voters=(1,), more=recovery))
+
+    await boot_with("temporary")
+    await cluster.stop(1)
+    await boot_with("temporary")
+    await cluster.alter(upsertions=[upsertion("admin")])
+    await cluster.stop(1)
+    with pytest.raises(ConfigError, match="would bring back a password of admin"):
+        await boot_with("temporary")
+    await boot_with("another")
+    assert (await cluster.login(1, "admin", "another"))[0] == E.NONE
 
 
 def test_recovery_needs_a_controller(caplog):
