@@ -140,6 +140,15 @@ def test_the_subscriptions_of_a_start_need_no_acls(file, tmp_path):
         assert_routes(root.client(), root.client("sns"))
 
 
+@pytest.mark.in_process
+def test_a_policy_that_denies_blocks_an_import_with_logins(tmp_path):
+    entries = [{"name": "a", "attributes": {"Policy": {"Statement": [{"Effect": "Deny"}]}}}]
+    file = {"sqs_queues": entries, "sns_topics": entries}
+    with secured_broker(tmp_path) as secured:
+        obstacles = secured.admin.import_definitions(file).obstacles
+    assert ["would not enforce" in one.note for one in obstacles] == [True, True]
+
+
 def test_a_node_without_these_sections_does_not_load_their_code():
     program = (
         "import sys; from odradek.testing import BrokerThread\n"

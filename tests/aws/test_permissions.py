@@ -231,6 +231,25 @@ def test_moving_dead_letters_back_needs_write_on_their_queues_and_does_not_name_
     world.clients["sqs"].start_message_move_task(SourceArn=arn("shared"))
 
 
+def test_a_policy_that_restricts_is_refused_and_one_that_lets_sns_send_is_not(world):
+    condition = {"ArnEquals": {"aws:SourceArn": world.topic}}
+    usual = {"Effect": "Allow", "Principal": "*", "Action": "sqs:SendMessage", "Condition": condition}
+    denying = {"Policy": json.dumps({"Statement": [usual, usual | {"Effect": "Deny"}]})}
+    world.sqs.create_queue(QueueName="guarded", Attributes={"Policy": json.dumps({"Statement": usual})})
+    of_topic = {"TopicArn": world.topic, "AttributeName": "Policy"}
+    for call, parameters in [
+        (world.sqs.create_queue, {"QueueName": "denying", "Attributes": denying}),
+        (world.sqs.set_queue_attributes, {"QueueUrl": "guarded", "Attributes": denying}),
+        (world.sns.create_topic, {"Name": "denying", "Attributes": denying}),
+        (world.sns.set_topic_attributes, of_topic | {"AttributeValue": denying["Policy"]}),
+    ]:
+        with pytest.raises(ClientError, match=r"Invalid.*Deny.*odradek acl add"):
+            call(**parameters)
+    default = world.sns.get_topic_attributes(TopicArn=world.topic)["Attributes"]["Policy"]
+    world.sns.set_topic_attributes(**of_topic, AttributeValue=default)
+    world.sqs.delete_queue(QueueUrl="guarded")
+
+
 def test_one_team_subscribes_its_queue_to_the_topic_of_another(world):
     shop = world.secured.user("all topic sns.shop-*").client("sns")
     billing = world.secured.user(
@@ -244,10 +263,10 @@ def test_one_team_subscribes_its_queue_to_the_topic_of_another(world):
     made = billing.client("sns").subscribe(**subscription, Attributes={"RawMessageDelivery": "true"})
     shop.publish(TopicArn=topic, Message="shared")
     world.secured.admin.delete_acls([acl(billing.name, "read topic sns.shop-orders")])
-    shop.publish(TopicArn=topic, Message="still shared")
+    shop.publish(TopicArn=topic, Message="withheld")
     shop.unsubscribe(SubscriptionArn=made["SubscriptionArn"])
     shop.publish(TopicArn=topic, Message="private")
     received = sqs.receive_message(QueueUrl=url, MaxNumberOfMessages=10)["Messages"]
-    assert [message["Body"] for message in received] == ["shared", "still shared"]
+    assert [message["Body"] for message in received] == ["shared"]
     assert code_of(billing.client("sns").subscribe, **subscription) == "AuthorizationError"
     assert shop.list_subscriptions_by_topic(TopicArn=topic)["Subscriptions"] == []

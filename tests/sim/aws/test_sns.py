@@ -23,6 +23,7 @@ from odradek.node.definitions.aws.exporting import sns_entries
 from odradek.node.queues.publishing.outcomes import CopyOutcome, CopyStatus
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
+from odradek.node.security.authorization.acls import ALL_OPERATIONS
 
 pytestmark = pytest.mark.ci
 
@@ -51,7 +52,7 @@ class StagedSns:
 
     async def _run(self, action, fields):
         node = self._node.broker._node
-        context = node.queues.ports.router.own
+        context = replace(node.queues.ports.router.own, client_host="10.0.0.9")
         if self._user:
             context = replace(context, principal=f"User:{self._user}", is_node=False)
         place = "http://h", "us-east-1", "000000000000"
@@ -369,7 +370,7 @@ def restart_with(stage, settings):
     stage.restart()
 
 
-def test_a_subscription_is_checked_when_it_is_made_and_outlives_its_subscribers_permissions():
+def test_a_subscription_is_checked_when_it_is_made_and_outlives_its_subscriber_in_an_administrators_queue():
     with Stage(WITH_ACLS) as stage:
         admin = StagedSns(stage)
         team = StagedSns(stage, user="team")
@@ -390,6 +391,51 @@ def test_a_subscription_is_checked_when_it_is_made_and_outlives_its_subscribers_
         admin.sqs("DeleteQueue", "q")
         admin.publish("t", "letter")
         assert admin.drain("dead") == ["letter"]
+
+
+@pytest.mark.parametrize("creator", ["partner", "ANONYMOUS"])
+def test_a_partner_gets_copies_only_while_it_may_read_the_topic(creator, caplog):
+    with CheckedStage(WITH_ACLS) as stage:
+        admin = StagedSns(stage)
+        admin.create("t")
+        grant(stage, "operator", ALL_OPERATIONS, "*")
+        grant(stage, "partner", Operation.READ, "sns.t")
+        for queue in "q", "dead":
+            grant(stage, "partner", ALL_OPERATIONS, f"sqs.{queue}")
+            StagedSqs(stage, user=creator).create(queue)
+        StagedSns(stage, user="partner").subscribe("t", "q", dead="dead")
+        revoke(stage, "partner", Operation.READ, "sns.t")
+        admin.publish("t", "withheld")
+        assert admin.drain("q") == admin.drain("dead") == exported_subscribers(stage) == []
+        stage.wait(1)
+        assert stage.admin("describe_queue", "sqs.q").counts.discards == {"refused": 1}
+        assert "Neither its subscriber User:partner nor an owner" in caplog.text
+        grant(stage, "partner", Operation.READ, "sns.t")
+        admin.publish("t", "permitted")
+        assert admin.drain("q") == ["permitted"]
+
+
+def test_an_owner_of_the_queue_stands_in_for_a_subscriber_who_has_left():
+    with Stage(WITH_ACLS) as stage:
+        admin = StagedSns(stage)
+        grant(stage, "operator", ALL_OPERATIONS, "*")
+        for user, topic in ("shop", "sns.t"), ("shop", "sqs.q"), ("worker", "sqs.q"):
+            grant(stage, user, Operation.READ, topic)
+        StagedSns(stage, user="operator").create("t", "q")
+        revoke(stage, "operator", ALL_OPERATIONS, "*")
+        admin.publish("t", "kept")
+        revoke(stage, "shop", Operation.READ, "sns.t")
+        admin.publish("t", "withheld")
+        assert admin.drain("q") == ["kept"]
+
+
+def test_a_node_that_lacks_the_acls_refuses_to_publish_instead_of_withholding_copies():
+    with Stage(WITH_ACLS) as stage:
+        admin = StagedSns(stage)
+        admin.create("t", "q")
+        stage.node.broker._node.access.authorizer.is_current = False
+        with pytest.raises(AwsError, match="not loaded the ACLs"):
+            admin.publish("t", "m")
 
 
 def test_an_unchecked_subscription_outlives_its_subscriber_only_once_acls_have_permitted_it():
@@ -452,3 +498,8 @@ def test_subscriptions_of_an_open_cluster_go_on_when_it_gets_acls():
         admin = StagedSns(stage, user="admin")
         admin.publish("t", "m")
         assert admin.drain("q") == admin.drain("later") == ["m"]
+        restart_with(stage, {"super.users": "User:admin;User:ANONYMOUS"})
+        grant(stage, "partner", Operation.READ, "sqs.q")
+        restart_with(stage, {"super.users": "User:admin"})
+        admin.publish("t", "not for the partner")
+        assert (admin.drain("q"), admin.drain("later")) == ([], ["not for the partner"])

@@ -1,7 +1,7 @@
 """Decides what a client may do to SQS's queues and SNS's topics, by the cluster's ACLs.
 
 The ACLs are those of AMQP. A queue is the topic and the group `sqs.NAME`, and an SNS topic counts as the topic
-`sns.NAME`. docs/reference/permissions.md has the table. The attribute `Policy` plays no part.
+`sns.NAME`. docs/reference/permissions.md has the table. The attribute `Policy` plays no part (`policies`).
 
 Each `require_` function takes names, raises AwsError, and writes its decision to the audit log. An action calls it
 *before* it looks a name up, so that a refusal is the same whether or not the queue or topic exists.
@@ -9,7 +9,7 @@ Each `require_` function takes names, raises AwsError, and writes its decision t
 A subscription, a dead-letter queue and a move are checked when a client makes them, as AMQP's bindings are. So a
 publisher needs no permission on the subscribed queues, and one team can subscribe its queue to another's topic without
 stopping that team's publishers. A move task also needs its client's permissions while it runs (`queues/moves/routes`).
-A subscription outlives its subscriber, and also its queue: `why_no_copies` keeps it from a stranger's new queue.
+A subscription delivers only while its subscriber or an owner of its queue may read the topic (`why_no_copies`).
 """
 
 from __future__ import annotations
@@ -20,10 +20,11 @@ from typing import Final
 from odradek.node.aws.call import AwsCall
 from odradek.node.aws.errors import ACCESS_DENIED, AwsError, AwsErrorType
 from odradek.node.calls.call import CallPorts
+from odradek.node.metadata.amqp_tables import DeclaredQueueRecord
 from odradek.node.metadata.sns_tables import SnsSubscriptionRecord, unpack
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authorization.access import Access
-from odradek.proto.aws.names import TOPIC_PREFIX, queue_key, topic_key
+from odradek.proto.aws.names import QUEUE_PREFIX, TOPIC_PREFIX, queue_key, topic_key
 
 _ANONYMOUS: Final = "User:ANONYMOUS"
 _SNS_DENIED: Final = AwsErrorType("AuthorizationErrorException", "AuthorizationError", 403)
@@ -144,7 +145,7 @@ def require_to_subscribe(call: AwsCall, topic: str, queue: str) -> None:
 
 
 def require_to_unsubscribe(call: AwsCall, topic: str, queue: str) -> None:
-    """A subscription outlives its subscriber's permissions, so a client that may delete the topic can end it too."""
+    """A subscription can outlive its subscriber, so a client that may delete the topic can end it too."""
     if _allows(call, Operation.DELETE, topic_key(topic)):
         require_to_delete_topic(call, topic)
     else:
@@ -160,14 +161,48 @@ def accountable_principal(call: AwsCall) -> str:
 
 
 def why_no_copies(ports: CallPorts, subscription: SnsSubscriptionRecord, queue: str) -> str:
-    """Return why a subscription may not write to its queue or its dead-letter queue now, or an empty text.
-
-    What passes these checks becomes exempt from them (`sns/approval`)."""
+    """Return why a subscription may not write to its queue or its dead-letter queue now, or an empty text."""
     access = ports.access
     if not access.is_enabled:
         return ""
-    refusal = why_subscriber_is_refused(access, subscription, queue)
-    return refusal or why_creator_is_refused(access, subscription, queue)
+    return (
+        why_subscriber_is_refused(access, subscription, queue)
+        or why_creator_is_refused(access, subscription, queue)
+        or _why_nobody_may_read(ports, subscription, queue)
+    )
+
+
+def _why_nobody_may_read(ports: CallPorts, subscription: SnsSubscriptionRecord, queue: str) -> str:
+    """An owner of the queue can stand in for the subscriber, so that an administrator who leaves stops nothing."""
+    access = ports.access
+    topic = topic_key(subscription.topic)
+    subscriber = subscription.principal or subscription.subscriber
+    if not subscriber and subscription.client_host == ports.router.own.client_host:
+        return ""  # a node has made it from its definitions file
+    subscriber = subscriber or _ANONYMOUS
+    if _user_may(access, subscriber, subscription.client_host, Operation.READ, topic):
+        return ""
+    row = access.image().declared_queues.get(queue_key(queue))
+    if row is None:
+        return ""
+    owners = _owners_of(access, row)
+    if not owners and not row.principal:
+        return ""  # no user has created the queue, and only super users can receive from it
+    if any(_user_may(access, *owner, Operation.READ, topic) for owner in owners):
+        return ""
+    return f"Neither its subscriber {subscriber} nor an owner of the queue has Read on the topic '{topic}'."
+
+
+def _owners_of(access: Access, queue: DeclaredQueueRecord) -> list[tuple[str, str]]:
+    """Return the principals and hosts that may read a queue, and its creator if that still has a permission on it.
+
+    Those who may read every queue count only if there are no others. Or else any administrator would keep all
+    subscriptions going."""
+    users = list(access.authorizer.permitted_clients(Operation.READ, Resource.TOPIC, queue.key))
+    creator = queue.principal, queue.client_host
+    if queue.principal and access.authorizer.operations(*creator, Resource.TOPIC, queue.key):
+        users.append(creator)
+    return [one for one in users if not _user_may(access, *one, Operation.READ, QUEUE_PREFIX)] or users
 
 
 def why_subscriber_is_refused(access: Access, subscription: SnsSubscriptionRecord, queue: str) -> str:

@@ -1,1 +1,1 @@
-"""What nodes and tools share of SQS and SNS: the `names` of queues and topics, and the headers of their records."""
+"""What nodes and tools share of SQS and SNS: `names`, the `headers` of records, and a policy's `restrictions`."""

@@ -13,7 +13,7 @@ Differences from AWS:
 
 * Only queues can subscribe, so a node never calls an address that a client gave it. Archives, replays and data
   protection are refused. `Policy`, `KmsMasterKeyId`, `DeliveryPolicy`, `TracingConfig` and the attributes for feedback
-  are stored without effect. Subscriptions end with their topic at once.
+  are stored without effect, but see `aws/policies`. Subscriptions end with their topic at once.
 * A Publish that fails, or whose node stops, may have reached some queues. Repeating it completes the rest. On a
   standard topic the first queues then have the message twice. A node finishes the Publishes of clients that have
   disconnected, up to 32 at a time.

@@ -1,10 +1,10 @@
 """Approves the subscriptions whose copies still depend on a user's permissions, while that user has them.
 
-Subscribe checks a subscription once and for all. Two kinds have not had that check (`aws/permissions.why_no_copies`):
+Subscribe checks a subscription and its queue. Two kinds have not had that check (`aws/permissions.why_no_copies`):
 one that was made without an authorizer or by release 0.5.0, and one whose queue another user has created since. The
 active controller approves those that pass before each change of ACLs. It also does so when it is elected, because a
-later restart may change `super.users`. So a user's departure stops no subscription that works, and one that is stopped
-stays so.
+later restart may change `super.users`. After that, an owner of the queue who may read the topic can stand in for a
+user who has left. A subscription that has never passed stays stopped.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import UNPAUSED_STEPS, Steps, run_if_long
 from odradek.node.aws.call import AwsCall
-from odradek.node.aws.errors import QUEUE_DOES_NOT_EXIST, REQUEST_THROTTLED, AwsError
+from odradek.node.aws.errors import QUEUE_DOES_NOT_EXIST, REQUEST_THROTTLED, SERVICE_UNAVAILABLE, AwsError
 from odradek.node.aws.messages.attributes import attributes_size
 from odradek.node.aws.messages.message import AwsMessage
 from odradek.node.aws.permissions import why_no_copies
@@ -69,6 +69,9 @@ class Fanout:
 
     async def run(self) -> list[str]:
         """Return the id of each notification, which for a duplicate is that of its original. Raises AwsError."""
+        access = self._call.ports.access
+        if access.is_enabled and not access.authorizer.is_current:  # no subscriber would seem to have Read
+            raise AwsError(SERVICE_UNAVAILABLE, "This node has not loaded the ACLs yet.")
         try:
             await self._store_rounds()
         except asyncio.CancelledError:

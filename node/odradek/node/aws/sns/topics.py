@@ -10,7 +10,7 @@ from typing import Any, Final
 from odradek.node.aws import permissions
 from odradek.node.aws.call import AwsCall
 from odradek.node.aws.errors import AwsError
-from odradek.node.aws.policies import allowing_statement, statements_of, without_label
+from odradek.node.aws.policies import allowing_statement, check_unrestricting, without_label
 from odradek.node.aws.sns import rows, shapes
 from odradek.node.aws.sns.errors import (
     INVALID_PARAMETER,
@@ -31,6 +31,7 @@ from odradek.node.aws.sns.topic_attributes import (
 from odradek.node.aws.sqs.lookup import check_not_standby
 from odradek.node.metadata.sns_tables import SnsTopicRecord, pack, subscriptions_of, unpack
 from odradek.proto.aws.names import is_fifo_name, is_topic_name
+from odradek.proto.aws.restrictions import statements_of
 
 TOPICS_MAX: Final = 10_000
 _TAGS_MAX: Final = 50
@@ -51,6 +52,7 @@ async def create_topic(call: AwsCall, request: shapes.CreateTopicRequest) -> sha
         raise invalid_parameter("DataProtectionPolicy Reason: Odradek does not inspect or mask messages")
     check_not_standby(call.ports.image(), INVALID_PARAMETER)
     attributes = checked_topic_attributes(name, asked)
+    check_unrestricting(call, attributes, INVALID_PARAMETER)
     tags = with_tags({}, request.tags)
     if name in call.ports.image().sns_topics:
         await call.queues.catalog.spread()
@@ -118,6 +120,7 @@ async def get_topic_attributes(call: AwsCall, request: shapes.TopicName) -> shap
 async def set_topic_attributes(call: AwsCall, request: shapes.SetTopicAttributesRequest) -> None:
     async def change(topic: SnsTopicRecord) -> None:
         _set_attribute(topic, request.attribute_name, request.attribute_value)
+        check_unrestricting(call, {request.attribute_name: request.attribute_value}, INVALID_PARAMETER)
 
     name = rows.topic_name_of(request.topic_arn)
     permissions.require_to_configure_topic(call, name)

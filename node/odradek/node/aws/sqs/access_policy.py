@@ -7,9 +7,10 @@ from typing import Any, Final
 
 from odradek.node.aws.errors import OVER_LIMIT, AwsError, invalid_value, missing_parameter
 from odradek.node.aws.json_attributes import compact, json_object
-from odradek.node.aws.policies import allowing_statement, statements_of, without_label
+from odradek.node.aws.policies import allowing_statement, without_label
 from odradek.node.aws.sqs.shapes import AddPermissionRequest
 from odradek.proto.aws.names import is_account
+from odradek.proto.aws.restrictions import statements_of
 
 _POLICY_BYTES_MAX: Final = 20 * 1024
 _ACTIONS_MAX: Final = 7

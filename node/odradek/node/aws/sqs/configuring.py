@@ -6,12 +6,13 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from odradek.node.aws.call import AwsCall
-from odradek.node.aws.errors import missing_parameter
+from odradek.node.aws.errors import INVALID_ATTRIBUTE_VALUE, missing_parameter
 from odradek.node.aws.permissions import (
     require_to_configure_queue,
     require_to_describe_queue,
     require_to_redirect_dead_letters,
 )
+from odradek.node.aws.policies import check_unrestricting
 from odradek.node.aws.sqs.access_policy import with_permission, without_permission
 from odradek.node.aws.sqs.attribute_rules import checked_changes, is_settable, merged, unknown_attribute
 from odradek.node.aws.sqs.attributes import attribute_texts
@@ -67,6 +68,7 @@ async def set_queue_attributes(call: AwsCall, request: SetQueueAttributesRequest
     if not request.attributes:
         raise missing_parameter("Attribute.Name")
     changes = checked_changes(request.attributes, is_fifo=is_fifo_name(queue.name))
+    check_unrestricting(call, changes, INVALID_ATTRIBUTE_VALUE)
     if policy := changes.get("RedrivePolicy"):
         target = dead_letter_name(policy)
         require_to_redirect_dead_letters(call, queue.name, target)

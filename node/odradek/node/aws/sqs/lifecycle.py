@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from odradek.node.aws.call import AwsCall
 from odradek.node.aws.errors import (
+    INVALID_ATTRIBUTE_VALUE,
     INVALID_PARAMETER_VALUE,
     OVER_LIMIT,
     QUEUE_NAME_EXISTS,
@@ -21,6 +22,7 @@ from odradek.node.aws.permissions import (
     require_to_name_dead_letter_queue,
     require_to_purge,
 )
+from odradek.node.aws.policies import check_unrestricting
 from odradek.node.aws.sqs.attribute_rules import checked_changes, merged
 from odradek.node.aws.sqs.attributes import attribute_texts
 from odradek.node.aws.sqs.lookup import (
@@ -49,6 +51,7 @@ from odradek.proto.aws.names import is_fifo_name, is_queue_name
 async def create_queue(call: AwsCall, request: CreateQueueRequest) -> CreateQueueResult:
     name = request.queue_name
     changes = checked_attributes(name, request.attributes)
+    check_unrestricting(call, changes, INVALID_ATTRIBUTE_VALUE)
     check_tags(name, request.tags)
     require_to_create_queue(call, name)
     check_not_standby(call.ports.image(), INVALID_PARAMETER_VALUE)

@@ -13,7 +13,8 @@ from typing import Final, NamedTuple
 
 from odradek.node.amqp.json_forms import FormError, text_of
 from odradek.node.aws import permissions
-from odradek.node.aws.errors import INVALID_PARAMETER_VALUE, AwsError
+from odradek.node.aws.errors import INVALID_ATTRIBUTE_VALUE, INVALID_PARAMETER_VALUE, AwsError
+from odradek.node.aws.policies import check_unrestricting
 from odradek.node.aws.sqs import lifecycle
 from odradek.node.aws.sqs.attribute_rules import merged
 from odradek.node.aws.sqs.attributes import attribute_texts
@@ -102,7 +103,9 @@ class SqsChecker:
             del attributes["FifoQueue"]
         tags = tags_of(entry.fields)
         check_tags(name, tags)
-        return _SqsEntry(name, lifecycle.checked_attributes(name, attributes), tags)
+        checked = lifecycle.checked_attributes(name, attributes)
+        check_unrestricting(self._call, checked, INVALID_ATTRIBUTE_VALUE)
+        return _SqsEntry(name, checked, tags)
 
     def _check_new(self, asked: _SqsEntry) -> None:
         image = self._scope.image

@@ -15,6 +15,7 @@ from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.amqp.json_forms import FormError, JsonObject, described, text_of
 from odradek.node.aws import permissions
+from odradek.node.aws.policies import check_unrestricting
 from odradek.node.aws.sns import rows, shapes, subscriptions, topics
 from odradek.node.aws.sns.errors import INVALID_PARAMETER
 from odradek.node.aws.sns.subscription_attributes import DEFAULTS, dead_letter_queue_of, with_attributes
@@ -108,6 +109,7 @@ class SnsChecker:
         if asked.pop("FifoTopic", is_fifo).lower() != is_fifo:
             raise FormError("FifoTopic must be true exactly if the name ends with .fifo")
         attributes = topics.checked_topic_attributes(plan.name, asked)
+        check_unrestricting(call, attributes, INVALID_PARAMETER)
         tags = [shapes.Tag(key=key, value=value) for key, value in tags_of(fields).items()]
         topics.with_tags({}, tags)
         if current is not None:

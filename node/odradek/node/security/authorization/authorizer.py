@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from odradek.common.slices import Steps
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.metadata.acl_table import ByPrincipal
+from odradek.node.metadata.acl_table import NO_ACLS, ByPrincipal
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.tables import AclPattern
 from odradek.node.requests.api import Operation as Op
@@ -85,6 +85,25 @@ class Authorizer:
             if len(name) <= PREFIX_LENGTH_MAX:
                 self._remember(key, permitted)
         return permitted
+
+    def permitted_clients(self, operation: Op, resource: Resource, name: str) -> list[tuple[str, str]]:
+        """Return the principals and hosts that a resource's ACLs name and permit an operation. `User:*` is everyone."""
+        is_for_all = (
+            self.operations(_EVERYONE, WILDCARD, resource, name) >> operation & 1
+        )  # it renews `_acls`
+        key = operation, resource, name
+        clients: list[tuple[str, str]] | None = self._cache.get(key)
+        if clients is None:
+            named = set()
+            for pattern in _patterns(resource.value, name):
+                for principal, rules in self._acls.get(pattern, NO_ACLS).items():
+                    named.update((principal, hosts.partition("/")[0]) for hosts, _, _ in rules)
+            clients = [one for one in sorted(named) if self.operations(*one, resource, name) >> operation & 1]
+            if is_for_all:  # perhaps only because there are no ACLs
+                clients.append((_EVERYONE, WILDCARD))
+            if self.is_current:
+                self._remember(key, clients)
+        return clients
 
     def may_write_any_topic(self, principal: str, host: str) -> Steps[bool]:
         """Whether an ACL allows WRITE on topics that no denial covers. An idempotent producer needs no more."""
