@@ -83,6 +83,11 @@ class ClusterHealth:
     def down(self) -> list[int]:
         return sorted(self.absent - out_of_service(self.links) - cut_off_nodes(self.links))
 
+    @property
+    def has_gaps(self) -> bool:
+        """Whether a check could not run, so that finding no problem does not show that there is none."""
+        return any([self.denial, self.unchecked_disks, self.unchecked_certificates])
+
     def impact(self, node_id: int) -> StopImpact:
         same_host = next((one.same_host_ids for one in self.cluster.nodes if one.node_id == node_id), ())
         return impact_of(node_id, self.absent, self.groups, self.partitions or (), same_host, self.failures)
@@ -99,8 +104,9 @@ class ClusterHealth:
         is_troubled = any([absent, out, cuts, lagging, leaderless, self.failures, self.slow, *bad_partitions])
         spare = [node for node in self.nodes if not any(self.impact(node))]
         is_known = self.partitions is not None
+        is_well = self.cluster.controller_id >= 0 and not is_troubled
         return {
-            "healthy": self.cluster.controller_id >= 0 and not is_troubled,
+            "healthy": None if is_well and self.has_gaps else is_well,
             "nodes_down": self.down,
             "nodes_out_of_service": out,
             "cut_links": cuts,
@@ -120,7 +126,7 @@ async def health(options: argparse.Namespace) -> int:
     if (denial := found.denial) is not None:
         if options.without is not None:
             raise denial
-        # Still print the counts from GetCluster: they need no permission, and scripts rely on that.
+        # Still print the counts from GetCluster: they need no permission.
         unknown = "which nodes may stop" if found.groups else "whether all controllers run"
         complain(f"cannot tell {unknown}: {denial.message or denial.reason}")
     if found.unchecked_disks:
@@ -135,6 +141,8 @@ async def health(options: argparse.Namespace) -> int:
     data = found.report()
     if options.without is None:
         show(options, data, [properties(data)])
+        if data["healthy"] is None and denial is not None:
+            return exits.DENIED
         return exits.OK if data["healthy"] else exits.FAILED
     # While the metadata quorum has no leader, a controller-only node may be missing from the list.
     if options.without not in found.nodes and METADATA not in data["quorums_without_leader"]:

@@ -37,7 +37,8 @@ _DETAILS: Final = {
     "health": """\
 With `-o json`, the output includes these keys:
 
-  healthy                 all nodes are up, and all quorums and partitions are fully in sync
+  healthy                 all nodes are up, and all quorums and partitions are fully in sync;
+                          null if no problem was found, but a check could not run
   nodes_down              brokers that missed their heartbeats, and unreachable controllers
   nodes_out_of_service    brokers that run but serve no clients, as after a cut link
   cut_links               "1 -> 2" if node 1 cannot reach node 2, although both run
@@ -51,9 +52,8 @@ With `-o json`, the output includes these keys:
 A node can stop safely if a majority of the controllers stays up to date without it, and each of its
 partitions keeps min.insync.replicas in-sync replicas. A single node never passes that check.
 
-With ACLs, the command needs Describe on the cluster and the topics, and DescribeConfigs on the
-topics. Without them, it can overlook a failed controller, whereas --without exits with 6. So use
---without in restart scripts.
+With ACLs, the command needs Describe and DescribeConfigs on the cluster and on all topics. It fails
+if a check could not run.
 
 A broker that has just crashed can count as running for up to broker.session.timeout.ms.""",
     "reassign": """\

@@ -121,7 +121,8 @@ def test_health_finds_a_full_disk_for_a_user_who_may_only_describe_the_cluster(a
             admin.create_acls([Acl("User:ANONYMOUS", "describe", "cluster", "kafka-cluster")])
             with pytest.raises(AccessDeniedError):
                 list(admin.list_configs(ConfigResource.node(1), ["odradek.storage.problems", "log.dirs"]))
-        assert alone("cluster", "health").code == exits.OK
+        unknown = alone("cluster", "health", "-o", "json")
+        assert unknown.code == exits.FAILED and json.loads(unknown.out)["healthy"] is None
         monkeypatch.setattr(LogDirectory, "unwritable_reason", lambda *_: "its disk is full")
         health = alone("cluster", "health", "-o", "json")
     assert health.code == exits.FAILED and json.loads(health.out)["nodes_refusing_writes"] == [1]
@@ -134,7 +135,8 @@ def test_health_without_permissions_promises_nothing(alone, monkeypatch):
     with BrokerThread(settings=settings, grpc=True) as broker:
         monkeypatch.setenv("ODRADEK_SERVER", broker.grpc_servers)
         health = alone("cluster", "health", "-o", "json")
-        assert health.code == exits.OK and "cannot tell whether all controllers run" in health.err
+        assert health.code == exits.DENIED and "cannot tell whether all controllers run" in health.err
+        assert json.loads(health.out)["healthy"] is None
         assert "cannot tell whether all nodes take writes" in health.err
         assert json.loads(health.out)["nodes_that_may_stop"] is None
         assert json.loads(health.out)["nodes_refusing_writes"] is None
