@@ -120,14 +120,15 @@ def fill(parser: CommandParser) -> None:
 
 
 def _add_format_flags(parser: CommandParser) -> None:
-    parser.add_argument(
+    layout = parser.add_mutually_exclusive_group()
+    layout.add_argument(
         "-f",
         "--format",
         default="%s\\n",
         type=argument(printer_of),
         help="how to print a record; see below; default: '%%s\\n'",
     )
-    parser.add_argument(
+    layout.add_argument(
         "--pretty",
         action="store_true",
         help="print partition, offset, time, key, headers, and the value as indented JSON",

@@ -81,10 +81,12 @@ def split_template(template: str, letters: str) -> list[tuple[str, bytes]]:
 
 def compile_format(template: str) -> RecordPrinter:
     """Compile a -f template to a function that formats a record. Raises ValueError for an invalid template."""
-    printers = [
-        _PRINTERS[letter] if letter else _constant(literal)
-        for letter, literal in split_template(template, "".join(_PRINTERS))
-    ]
+    parts = split_template(template, "".join(_PRINTERS))
+    if not any(letter for letter, _ in parts):
+        raise ValueError(
+            f"{template!r} is not a format: give json, or a pattern with placeholders, such as '%k,%s\\n'"
+        )
+    printers = [_PRINTERS[letter] if letter else _constant(literal) for letter, literal in parts]
     return lambda record: b"".join([printer(record) for printer in printers])
 
 

@@ -15,10 +15,9 @@ TOMBSTONE = ConsumerRecord("orders", 3, 43, -1, None, None)
         ("%k:%K %S", b"k1:2 5"),
         ("%h", b"a=1,b=NULL"),
         ("%R%s", b"\x00\x00\x00\x05caf\xc3\xa9"),
-        ("100%% \\t\\\\ \\x41\\xff\\0", b"100% \t\\ A\xff\x00"),
+        ("%o 100%% \\t\\\\ \\x41\\xff\\0", b"42 100% \t\\ A\xff\x00"),
         ("Größe %S", "Größe 5".encode()),
-        ("%%s", b"%s"),
-        ("", b""),
+        ("%%s%p", b"%s3"),
     ],
 )
 def test_letters(template, printed):
