@@ -206,15 +206,25 @@ def add_cluster_options(parser: argparse.ArgumentParser) -> None:
             "--server",
             "--bootstrap-server",
             metavar="HOST:PORT,...",
+            type=_not_empty,
             help="gRPC addresses of nodes; default: ODRADEK_SERVER, then the current profile, then localhost:50051",
         ),
         "server",
     )
     completes(
-        cluster.add_argument("--profile", metavar="NAME", help="use this profile instead of the current one"),
+        cluster.add_argument(
+            "--profile", metavar="NAME", type=_not_empty, help="use this profile instead of the current one"
+        ),
         "profile",
     )
     credentials.add_options(parser)
+
+
+def _not_empty(text: str) -> str:
+    """Refuse an empty name of a cluster. It is usually an unset shell variable, and the default is another cluster."""
+    if not text:
+        raise argparse.ArgumentTypeError("it is empty: name a cluster, or leave the option out")
+    return text
 
 
 def _add_server_spellings(parser: argparse.ArgumentParser) -> None:
@@ -390,16 +400,8 @@ def cluster_of(options: argparse.Namespace) -> Profile:
     """Choose the cluster from the flags, the environment, the current profile or the default."""
     from odradek.client.connecting.profiles import choose, parse_servers
 
-    server, profile = options.server, options.profile
-    if "" not in (server, profile):
-        return choose(server and parse_servers(server), profile, os.environ)
-    # An empty flag is usually an unset shell variable. The default may be another cluster, so commands that delete
-    # refuse it.
-    if hasattr(options, "yes"):
-        raise exits.usage("-s or --profile is empty")
-    cluster = choose(parse_servers(server) if server else None, profile or None, os.environ)
-    complain(f"-s or --profile is empty: using {','.join(cluster.servers)}")
-    return cluster
+    servers = None if options.server is None else parse_servers(options.server)
+    return choose(servers, options.profile, os.environ)
 
 
 class ClientArguments(NamedTuple):

@@ -85,10 +85,18 @@ class Profiles(NamedTuple):
         return self._replace(current=name)
 
 
+def variable(environ: Mapping[str, str], name: str) -> str | None:
+    """Return a variable that chooses the cluster, or None if it is not set. Raises SettingsError if it is empty, as
+    after a failed substitution, because the default may be another cluster."""
+    if environ.get(name) == "":
+        raise SettingsError(f"{name} is empty: give it a value, or unset it")
+    return environ.get(name)
+
+
 def profiles_path(environ: Mapping[str, str]) -> str:
-    """Return the path of the profiles file, which need not exist."""
-    if environ.get("ODRADEK_CONFIG"):
-        return environ["ODRADEK_CONFIG"]
+    """Return the path of the profiles file, which need not exist. Raises SettingsError."""
+    if path := variable(environ, "ODRADEK_CONFIG"):
+        return path
     return os.path.join(os.path.expanduser("~"), ".config", "odradek", "profiles.toml")
 
 
@@ -227,7 +235,7 @@ def choose(servers: Sequence[str] | None, profile_name: str | None, environ: Map
         return profile._replace(servers=tuple(servers)) if servers else profile
     if servers:
         return Profile(tuple(servers))
-    if environ.get("ODRADEK_SERVER"):
-        return Profile(parse_servers(environ["ODRADEK_SERVER"]))
+    if named := variable(environ, "ODRADEK_SERVER"):
+        return Profile(parse_servers(named))
     profiles = read_profiles(environ)
     return profiles.get(profiles.current) if profiles.current else Profile((DEFAULT_SERVER,), is_default=True)

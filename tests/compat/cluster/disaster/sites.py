@@ -86,6 +86,7 @@ class Site(Cluster):
             f"profile create {self.name} -s {self.login('admin').grpc} --tls-ca {self._ca.file} --username admin"
             f" --password-file {password}"
         )
+        self.run(f"profile use {self.name}")
 
     def properties_of(self, node, port=None):
         properties = super().properties_of(node, port)

@@ -76,11 +76,15 @@ def test_every_command_can_be_filled(alone, name, _):
         (["topic", "list", "--colour"], "odradek topic list: unrecognized arguments: --colour"),
         (["topic", "create", "a", "-p", "many"], "invalid int value: 'many'"),
         (["produce", "a", "-f", "%x"], "'%x' is not known in a format: allowed are"),
+        (["consume", "a", "-f", "csv"], "'csv' is not a format: give json, or a pattern"),
+        (["consume", "a", "-f", "json", "--pretty"], "--pretty: not allowed with"),
         (["consume", "a", "-o", "middle"], "write start, end"),
         (["consume", "a", "-g", "g", "-o", "7"], "odradek group seek"),
         (["config", "list", "orders"], "write topic:NAME, group:ID, node:ID"),
         # A variable that is not set must not mean everything.
-        (["topic", "delete", "orders", "-s", ""], "-s or --profile is empty"),
+        (["config", "set", "cluster", "log.retention.ms=1d", "-s", ""], "it is empty: name a cluster"),
+        (["--profile", "", "profile", "show"], "it is empty: name a cluster"),
+        (["profile", "create", "here", "-s", ""], "it is empty: name a cluster"),
         (["consume", "", "-r"], "TOPIC is empty"),
         (["topic", "redrive", "a", "--to", ""], "the topic of --to is empty"),
     ],
@@ -91,10 +95,13 @@ def test_wrong_usage_is_one_line(alone, arguments, said):
     assert outcome.code == exits.USAGE and said in outcome.err
 
 
-@pytest.mark.parametrize("option", ["-s", "--profile"])
-def test_an_empty_option_means_the_default_cluster(odradek, server, option):
-    outcome = odradek("topic", "list", option, "")
-    assert outcome.code == exits.OK and f"is empty: using {server}" in outcome.err
+@pytest.mark.parametrize("name", ["ODRADEK_SERVER", "ODRADEK_CONFIG"])
+def test_an_empty_variable_does_not_mean_the_default_cluster(alone, server, monkeypatch, name):
+    monkeypatch.setenv(name, "")
+    for command in ("profile", "show"), ("profile", "create", "here"):
+        outcome = alone(*command)
+        assert outcome.code == exits.USAGE and f"{name} is empty" in outcome.err
+    assert alone("topic", "list", "-s", server).code == exits.OK
 
 
 @pytest.mark.usefixtures("no_names")

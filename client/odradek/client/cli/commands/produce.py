@@ -52,7 +52,7 @@ _EXAMPLES = r"""  echo hello | odradek produce greetings
   odradek produce orders -H source=import -k 42 --whole-files order.json
   odradek produce orders -f '%k\t%h\t%s\n' dump.tsv
   odradek produce orders -f csv --key-column id orders.csv
-  odradek consume orders -e --committed -f json | odradek produce copy -f json
+  odradek consume orders -e -f json | odradek produce copy -f json
   odradek produce orders --encode orders.jsonl              JSON as Avro or Protobuf
   odradek produce users -k 42 --tombstone
   echo remind | odradek produce mails --delay 1h --priority 7

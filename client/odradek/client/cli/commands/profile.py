@@ -31,6 +31,7 @@ from odradek.client.connecting.profiles import (
     parse_servers,
     profiles_path,
     read_profiles,
+    variable,
     write_profiles,
 )
 from odradek.common import text_files
@@ -51,7 +52,7 @@ def fill(parser: CommandParser) -> None:
     create = verbs.add(
         "create",
         _create,
-        "save addresses and security settings as a profile, and make it the current profile",
+        "save addresses and security settings as a profile",
         examples="  odradek profile create staging --servers staging-1:50051,staging-2:50051",
     )
     create.add_argument("name", metavar="NAME", help="the profile's name")
@@ -66,7 +67,6 @@ def fill(parser: CommandParser) -> None:
         default=DEFAULT_CLIENT_ID,
         help=f"the name by which commands identify themselves to the cluster; default: {DEFAULT_CLIENT_ID}",
     )
-    create.add_argument("--no-use", action="store_true", help="do not change the current profile")
     create.add_argument("--force", action="store_true", help="replace a profile of the same name")
     use = verbs.add("use", _use, "make a profile the current one")
     completes(use.add_argument("name", metavar="NAME", help="the profile's name"), "profile")
@@ -83,17 +83,17 @@ def fill(parser: CommandParser) -> None:
 
 def _create(options: argparse.Namespace) -> int:
     servers = options.servers or parse_servers(
-        options.server or os.environ.get("ODRADEK_SERVER") or DEFAULT_SERVER
+        options.server or variable(os.environ, "ODRADEK_SERVER") or DEFAULT_SERVER
     )
     profiles = read_profiles(os.environ)
     if options.name in profiles.by_name and not options.force:
         raise exits.CommandError(f"profile {options.name!r} exists: --force replaces it")
     security = credentials.with_absolute_paths(settings_of(options, os.environ, {}))
     profiles = profiles.put(options.name, Profile(servers, options.client_id, security))
-    if not options.no_use:
-        profiles = profiles.using(options.name)
     write_profiles(os.environ, profiles)
-    say(f"{options.name}: created in {profiles_path(os.environ)}{'' if options.no_use else ', and in use'}")
+    say(f"{options.name}: created in {profiles_path(os.environ)}")
+    if profiles.current != options.name:
+        say(f"Give --profile {options.name} to a command, or run `odradek profile use {options.name}`.")
     return exits.OK
 
 

@@ -9,11 +9,10 @@ from odradek.client.cli import exits
 
 
 def test_profiles_are_made_used_and_deleted(alone, server):
-    assert alone("profile", "create", "here", "--servers", server).out.endswith("and in use\n")
-    assert (
-        alone("profile", "create", "there", "--servers", "h:1,i", "--client-id", "me", "--no-use").code
-        == exits.OK
-    )
+    assert "odradek profile use here" in alone("profile", "create", "here", "--servers", server).out
+    assert json.loads(alone("profile", "show", "-o", "json").out)["servers"] == ["localhost:50051"]
+    assert alone("profile", "use", "here").code == exits.OK
+    assert alone("profile", "create", "there", "--servers", "h:1,i", "--client-id", "me").code == exits.OK
     assert alone("profile", "create", "here").code == exits.FAILED
     assert alone("topic", "list").code == exits.OK
     rows = json.loads(alone("profile", "list", "-o", "json").out)

@@ -72,7 +72,7 @@ def test_each_refusal_has_one_line_and_an_exit_code(odradek, ca, tmp_path, monke
 
 
 def test_a_profile_keeps_its_secrets_private(root, monkeypatch, caplog):
-    assert root("profile", "create", "prod").code == exits.OK
+    assert root("profile", "create", "prod").code == root("profile", "use", "prod").code == exits.OK
     for name in "SERVER", "TLS_CA", "USERNAME", "PASSWORD":
         monkeypatch.delenv(f"ODRADEK_{name}")
     path = os.environ["ODRADEK_CONFIG"]

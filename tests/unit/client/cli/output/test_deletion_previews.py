@@ -15,7 +15,7 @@ def test_what_goes_is_shown_with_yes(odradek):
     assert (gone.code, gone.out) == (exits.PARTLY, "goes: deleted\n")
     assert _rows(gone.err)[:2] == [["TOPIC", "PARTITIONS", "RECORDS"], ["goes", "3", "2"]]
     odradek("profile", "create", "old", "--servers", "a:1,b:2")
-    assert _rows(odradek("profile", "delete", "old", "-y").err)[1] == ["old", "yes", "a:1,b:2", "odradek-cli"]
+    assert _rows(odradek("profile", "delete", "old", "-y").err)[1] == ["old", "no", "a:1,b:2", "odradek-cli"]
 
 
 def _rows(printed):
