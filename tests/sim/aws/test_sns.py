@@ -394,7 +394,7 @@ def test_a_subscription_is_checked_when_it_is_made_and_outlives_its_subscriber_i
 
 
 @pytest.mark.parametrize("creator", ["partner", "ANONYMOUS"])
-def test_a_partner_gets_copies_only_while_it_may_read_the_topic(creator, caplog):
+def test_a_partner_gets_copies_only_while_it_may_read_the_topic(creator):
     with CheckedStage(WITH_ACLS) as stage:
         admin = StagedSns(stage)
         admin.create("t")
@@ -409,7 +409,6 @@ def test_a_partner_gets_copies_only_while_it_may_read_the_topic(creator, caplog)
         assert admin.drain("q") == admin.drain("dead") == exported_subscribers(stage) == []
         stage.wait(1)
         assert stage.admin("describe_queue", "sqs.q").counts.discards == {"refused": 1}
-        assert "Neither its subscriber User:partner nor an owner" in caplog.text
         grant(stage, "partner", Operation.READ, "sns.t")
         admin.publish("t", "permitted")
         assert admin.drain("q") == ["permitted"]

@@ -94,11 +94,15 @@ class Authorizer:
         key = operation, resource, name
         clients: list[tuple[str, str]] | None = self._cache.get(key)
         if clients is None:
-            named = set()
+            named: set[tuple[str, str]] = set()
             for pattern in _patterns(resource.value, name):
                 for principal, rules in self._acls.get(pattern, NO_ACLS).items():
                     named.update((principal, hosts.partition("/")[0]) for hosts, _, _ in rules)
-            clients = [one for one in sorted(named) if self.operations(*one, resource, name) >> operation & 1]
+            clients = [
+                (principal, host)
+                for principal, host in sorted(named)
+                if self.operations(principal, host, resource, name) >> operation & 1
+            ]
             if is_for_all:  # perhaps only because there are no ACLs
                 clients.append((_EVERYONE, WILDCARD))
             if self.is_current:
