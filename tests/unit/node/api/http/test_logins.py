@@ -175,7 +175,7 @@ async def test_a_waiting_read_gives_nothing_to_a_login_that_has_ended(start, wit
     root = api.with_headers(authorization=basic("root"))
     await root.ok("CreateTopic", {"name": "t"})
     await root.ok("SetUser", {"name": "bob", "password": "first"})
-    await grant(api.node, "*", "READ TOPIC t")  # bob's own ACLs would go with him
+    await grant(api.node, "*", "READ TOPIC t")  # bob's own ACLs would go with the user
     leaving, staying = [await logged_in(api, basic("alice")) for _ in range(2)]
     readers = leaving, api.with_headers(authorization=basic("bob", "first")), staying
     tail = {"topic": "t", "waitMs": 60_000}

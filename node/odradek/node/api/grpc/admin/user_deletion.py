@@ -1,11 +1,12 @@
 """Deletes a SCRAM user with its ACLs and quotas, so that a later user of that name inherits nothing.
 
-The controller removes the user's keys and tokens with the last credential. Denials and quotas go only after the
-password, so a deletion that is interrupted opens nothing.
+The controller removes the user's keys and tokens with the last credential. The password goes first, so a deletion that is
+interrupted opens nothing. Its repetition only names the ACLs that are left, because they may be a certificate's.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Sequence
 from typing import Final
 
@@ -17,7 +18,7 @@ from odradek.node.node import Node
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authentication.scram import MECHANISMS
 from odradek.node.security.authorization import acls
-from odradek.node.security.authorization.acls import ALLOW, ANY, DENY, AclBinding, AclBindingFilter
+from odradek.node.security.authorization.acls import ALLOW, ANY, AclBinding, AclBindingFilter
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.acls import DeleteAclsRequest
 from odradek.proto.kafka.messages.quotas import AlterClientQuotasRequest
@@ -34,27 +35,27 @@ async def delete_user(call: GrpcCall, name: str) -> None:
         call.context, "AlterUserScramCredentials", Operation.ALTER, Resource.CLUSTER
     ):
         raise refused(*denial, name=name)
-    if not await node.router.catch_up():
-        raise refused(
-            ErrorCode.REQUEST_TIMED_OUT, "no active controller answers: nothing was deleted", name=name
-        )
+    try:
+        async with asyncio.timeout_at(call.give_up_s):
+            await node.current()
+    except TimeoutError:
+        message = "no active controller answers: nothing was deleted"
+        raise refused(ErrorCode.REQUEST_TIMED_OUT, message, name=name) from None
+    image = node.image
+    wanted = AclBindingFilter(ANY, ANY, None, principal, None, ANY, ANY)
+    # Without an authorizer, the cluster refuses every change of ACLs.
+    held = await run(acls.find(image, wanted)) if node.access.is_enabled else []
     if name not in node.authenticator.users.all:
-        raise refused(ErrorCode.RESOURCE_NOT_FOUND, f"there is no user {name}", name=name)
+        advice = ", but this name has ACLs: delete them with `odradek acl delete`" if held else ""
+        raise refused(ErrorCode.RESOURCE_NOT_FOUND, f"there is no user {name}{advice}", name=name)
     if name in _SHARED_NAMES:
         await _delete_credentials(call, name)
         return
 
     keeps_restrictions = await run(_stays_in_use(node, name))
-    image = node.image
-    wanted = AclBindingFilter(ANY, ANY, None, principal, None, ANY, ALLOW if keeps_restrictions else ANY)
-    # Without an authorizer, the cluster refuses every change of ACLs.
-    doomed = await run(acls.find(image, wanted)) if node.access.is_enabled else []
+    doomed = [acl for acl in held if acl.permission_type == ALLOW or not keeps_restrictions]
     if node.config.value("allow.everyone.if.no.acl.found"):
         await run(_refuse_opening(image, name, doomed))
-    # The permissions go first, while the deletion can still be repeated. But who deletes itself needs them to the end.
-    if call.context.principal != principal:
-        await _delete_acls(call, [acl for acl in doomed if acl.permission_type == ALLOW])
-        doomed = [acl for acl in doomed if acl.permission_type == DENY]
     await _delete_credentials(call, name)
     await _delete_acls(call, doomed)
     if not keeps_restrictions:

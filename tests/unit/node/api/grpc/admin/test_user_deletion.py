@@ -33,7 +33,8 @@ async def test_all_goes_but_the_restrictions_of_a_name_that_stays_in_use(start, 
     assert await left_of(root, "operator") == ([], False)
 
     await grant(root.node, "CN=other", "READ TOPIC a")
-    assert (await root.post("DeleteUser", {"name": "CN=other"})).status == 404
+    answer = await root.post("DeleteUser", {"name": "CN=other"})
+    assert answer.status == 404 and "odradek acl delete" in answer.message
     assert await left_of(root, "CN=other") == ([False], False)
     assert not root.node.image.scram
 
