@@ -16,7 +16,7 @@ from odradek.node.api.http import policy
 from odradek.node.api.json_api.read_only import READING
 
 NOT_READING = """
-    Publish Produce InitProducerId CreateQueue BindQueue PurgeQueue RedriveQueue
+    Publish Produce InitProducerId CreateQueue BindQueue DeleteQueue PurgeQueue RedriveQueue
     CancelMessage RedriveMessage DropMessage SetPolicy DeletePolicy
     InitTransactions SendOffsets CommitTransaction AbortTransaction TerminateTransaction
     CreateTopic DeleteTopic CreatePartitions DeleteRecords UpdateConfigs ImportDefinitions
