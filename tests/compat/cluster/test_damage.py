@@ -55,6 +55,26 @@ def test_a_new_replica_catches_up_from_the_intact_one(tmp_path, byte):
 
 
 @pytest.mark.timeout(180)
+def test_a_consumer_gets_a_changed_record_from_an_intact_replica_without_an_error(tmp_path):
+    with Cluster(OdradekFromFile(), tmp_path, properties=OF_THREE) as cluster:
+        cluster.start()
+        cluster.create_topic(TOPIC, 1, 3)
+        cluster.await_in_sync({TOPIC: 1}, 3)
+        put(cluster, TOPIC, PAIRS)
+        cluster.stop()
+        files = [node.folder / "data" / f"{TOPIC}-0" / f"{0:020}.log" for node in cluster.nodes.values()]
+        whole = files[0].read_bytes()
+        cluster.start()
+        cluster.await_in_sync({TOPIC: 1}, 3)
+        of_leader = files[list(cluster.nodes).index(cluster.leader_of(TOPIC))]
+        with of_leader.open("r+b") as file:
+            file.seek(whole.index(PAIRS[0][1]))
+            file.write(b"9")
+        assert [(key, value) for _, key, value in read_table(cluster, TOPIC)] == PAIRS
+        wait_until(lambda: of_leader.exists() and of_leader.read_bytes() == whole, 60, cluster.log_tails)
+
+
+@pytest.mark.timeout(180)
 def test_a_leader_with_a_corrupt_topic_id_waits_for_the_replica_that_has_the_records(tmp_path):
     with Cluster(OdradekFromFile(), tmp_path, properties=OF_THREE) as cluster:
         cluster.start()

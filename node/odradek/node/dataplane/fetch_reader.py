@@ -353,7 +353,9 @@ class FetchReader:
         if records is None:
             return read if fetch.skips_cold else None
         if isinstance(records, ErrorCode):
-            return PartitionRead(read.asked, records)
+            # Clients retry the first error by themselves, while Java's consumer throws at CORRUPT_MESSAGE.
+            is_mendable = records == ErrorCode.CORRUPT_MESSAGE and partition.awaits_repair
+            return PartitionRead(read.asked, ErrorCode.NOT_LEADER_OR_FOLLOWER if is_mendable else records)
         if not is_follower:
             return _for_consumer(fetch, read, log, offset, records)
         read.records = records

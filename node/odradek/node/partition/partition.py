@@ -7,6 +7,7 @@ from typing import Protocol
 
 from odradek.common.slices import Steps
 from odradek.node.metadata.image import PartitionImage
+from odradek.node.partition.damaged_replica import must_leave_isr
 from odradek.node.partition.replica import Replica
 from odradek.node.partition.sequence_gaps import SequenceGaps
 from odradek.node.partition.waiters import OffsetWaiters
@@ -92,6 +93,12 @@ class LocalPartition:
     @property
     def last_stable_offset(self) -> int:
         return self.log.offsets.last_stable
+
+    @property
+    def awaits_repair(self) -> bool:
+        """Whether the log is damaged, and another replica has its records. That one is about to lead."""
+        image = self.image
+        return image is not None and must_leave_isr(image, self.replica.node_id, self.log.damaged_offset)
 
     def purge_point_for(self, follower_id: int, fetch_offset: int) -> PurgePoint | None:
         """Return up to where compaction has removed tombstones and markers, if a follower may lack them; else None.

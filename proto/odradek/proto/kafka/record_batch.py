@@ -233,7 +233,7 @@ def compute_crc(buf: Buffer, pos: int, size: int) -> int:
 
 
 def check_crc(batches: Buffer, at: int, header: BatchHeader) -> None:
-    """Raise InvalidBatchError if a batch has a wrong checksum. Fetch leaves this check to its consumer."""
+    """Raise InvalidBatchError if a batch has a wrong checksum."""
     if compute_crc(batches, at, header.size) != header.crc:
         raise InvalidBatchError(f"the batch at offset {header.base_offset} has a wrong checksum")
 

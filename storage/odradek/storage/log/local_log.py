@@ -527,6 +527,7 @@ class LocalLog:
             return self.read(offset, max_bytes, end_offset, min_one_batch, on_ready, None, skips_empty)
         except NotCachedError as miss:
             assert on_ready is not None, f"a read that may block has missed the page cache: {miss}"
+            self.segments[self.segments.number_of(offset)].trusted.on_cache_miss(miss.offset + miss.length)
             self.log_dir.warm(miss, on_ready)
             return None
         except CorruptSegmentError as error:

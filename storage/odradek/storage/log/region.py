@@ -1,9 +1,9 @@
 """A range of batches for a Fetch response that stays in its segment file until the socket has room for it.
 
-A region holds no file descriptor, so the segment may be truncated or deleted meanwhile. The order of the batches is
-checked as they are sent. If the segment is gone or the check fails, the rest cannot be sent, and the client has to
-fetch again. In a segment where the check has failed before, and for consumers of a compacted log, a region reads its
-batch headers first, and ends before a batch that it could not serve.
+A region holds no file descriptor, so the segment may be truncated or deleted meanwhile. The order and the checksums of the
+batches are checked as they are sent. If the segment is gone or a check fails, the rest cannot be sent, and the client
+has to fetch again. In a segment where a check has failed before, and for consumers of a compacted log, a region reads
+its batch headers first, and ends before a batch that it could not serve.
 
 `take` copies bytes. `send` uses `sendfile`, after which the socket refers to the file's pages until the client has read
 them. Deletion and compaction leave these pages as they are. A truncation zeroes the rest of the last page, and the next
@@ -26,6 +26,7 @@ from odradek.storage.directory.log_dir import LogDirectory
 from odradek.storage.disk.port import DiskError, File, MissingFileError, NotCachedError
 from odradek.storage.segment.batch_order import BatchOrder
 from odradek.storage.segment.batch_positions import PREFIX_SIZE, measure
+from odradek.storage.segment.checksums import BatchChecksums
 from odradek.storage.segment.segments import Segments
 
 _WARMED_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -46,6 +47,7 @@ class Region:
     """
 
     __slots__ = (
+        "_checksums",
         "_end",
         "_generation",
         "_has_waited",
@@ -55,6 +57,7 @@ class Region:
         "_segment",
         "_segments",
         "_skips_empty",
+        "_start",
         "_stop",
         "is_committed",
     )
@@ -74,10 +77,12 @@ class Region:
         self._generation = segments.generation
         segment = segments[segments.number_of(offset)]
         self._segment = segment
+        self._start = positions.start
         self._position = positions.start
         self._stop = positions.stop
         self._end = segment.size  # fixed now for the order check, because the segment may grow
         self._order = BatchOrder(len(positions), segment.next_offset)
+        self._checksums = None if segment.trusted.covers(self._start, self._stop) else BatchChecksums()
         self._skips_empty = skips_empty
         self._has_waited = False
         self.is_committed = min(end_offset, segment.next_offset) <= high_watermark
@@ -89,10 +94,14 @@ class Region:
     def shorten(self, may_block: bool, *, has_gaps: bool) -> bool:
         """End the unread region before the first batch that it could not send, and return whether it got shorter.
 
-        Such a batch is out of order, or empty and meant for a consumer. Raises DiskError or NotCachedError.
+        Such a batch is out of order, or empty and meant for a consumer. In an irregular segment, it is also any that
+        is not verified. Raises DiskError or NotCachedError.
         """
         segment = self._segment
         at = self._position
+        if segment.is_irregular and self._checksums is not None:
+            self._stop = at
+            return True
         if not segment.is_irregular and not (self._skips_empty and has_gaps):
             return False
         pread = segment.open().pread if may_block else segment.open().pread_cached
@@ -138,11 +147,12 @@ class Region:
             assert on_ready is not None
             self._has_waited = True
             miss.length = min(len(self), _WARMED_BYTES_MAX) + PREFIX_SIZE
+            self._segment.trusted.on_cache_miss(miss.offset + miss.length)
             self._log_dir.warm(miss, on_ready)
             return b""
         checked = len(self) - self._order.left  # `send` checks ahead
         if checked < size:
-            self._check(memoryview(data)[checked:], size - checked)
+            self._check(data[checked:], size - checked)
         self._has_waited = False
         self._position += size
         return memoryview(data)[:size]
@@ -165,15 +175,22 @@ class Region:
             return 0
         until = self._position + size
         while stop - order.left < until:
-            at = order.skip_large(file.pread, stop, until)
+            at = stop - order.left if self._checksums else order.skip_large(file.pread, stop, until)
             count = min(order.left, _CHECKED_BYTES, max(1, until - at))
             self._check(file.pread(at, min(count + PREFIX_SIZE, self._end - at)), count)
         return file.send(socket, self._position, size)
 
-    def _check(self, data: Buffer, size: int) -> None:
-        if not self._order.take(data, size) or (self._order.empty and self._skips_empty):
-            self._segment.is_irregular = True
-            raise RegionGoneError(f"{self._segment.log_path} has batches that cannot be sent as they are")
+    def _check(self, data: bytes, size: int) -> None:
+        """Check the next `size` bytes, before any of them is sent. Raises RegionGoneError."""
+        order = self._order
+        checksums = self._checksums
+        segment = self._segment
+        is_in_order = order.take(data, size) and not (order.empty and self._skips_empty)
+        if not is_in_order or (checksums and not checksums.take(data, size)):
+            segment.is_irregular = True
+            raise RegionGoneError(f"{segment.log_path} has batches that cannot be sent as they are")
+        if checksums and not order.left:
+            segment.trusted.add(self._start, self._stop, segment.size)
 
     def _read(self, position: int, size: int, may_block: bool) -> bytes:
         data: bytes = self._with_file(

@@ -37,6 +37,22 @@ def read_for_consumer(
     )
 
 
+def read_damaged_batch(log: PartitionLog, offset: int) -> Buffer | ErrorCode:
+    """Return the batch at which a read has failed with CORRUPT_MESSAGE, if only its checksum is wrong.
+
+    This is for a queue, which goes on behind such a batch. The caller must deliver none of its records.
+    """
+    local = log.local
+    assert local is not None, f"{log.name} was read at offset {offset}, but is not loaded"
+    segment = local.segments[local.segments.number_of(offset)]
+    try:
+        batch = segment.read(offset, 1, log.offsets.high_watermark, min_one_batch=True, verifies=False)
+    except DiskError as error:
+        return log.log_dir.on_error(error)
+    assert not isinstance(batch, range), f"the bytes {batch} of {log.name} were not copied"
+    return batch or ErrorCode.CORRUPT_MESSAGE
+
+
 def aborted_transactions(log: PartitionLog, start: int, end: int) -> list[tuple[int, int]] | ErrorCode | None:
     """Return producer id and first offset of each aborted transaction that overlaps [start, end).
 

@@ -44,6 +44,7 @@ def maintain(log: PartitionLog, now_ms: int) -> Steps[int]:
         log_dir.backlog.add("flush.ms", local.submit_pending)
     if log.is_retention_due:
         log.producers.state.expire(now_ms, log_dir.producer_expiration_ms)
+        local.segments.forget_trust()
     committed = log.high_watermark
     try:
         retention = local.unless_changed(_run_retention(log, local, now_ms), False)

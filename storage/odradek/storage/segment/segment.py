@@ -6,7 +6,7 @@ The data file holds batches as they were sent. To find the batch with an offset,
 3. the sparse index: headers are read from its entry on, for at most `index_interval_bytes` and one batch.
 
 A segment that is not used has no open file, and `size` and `max_timestamp` of a closed one are read when needed.
-An entry of an index file is checked before it is trusted (`index_checks`).
+An entry of an index file is checked before it is trusted (`index_checks`), and so is a batch (`checksums`).
 `segments.must_roll` decides when a segment is full, `batch_validator` and `recovery` what is valid.
 `append_all`, `locate` and `read` are the core of this module. Source: Kafka's LogSegment.
 """
@@ -44,6 +44,7 @@ from odradek.storage.disk.port import (
 from odradek.storage.segment import batch_positions
 from odradek.storage.segment.batch_order import BatchOrder
 from odradek.storage.segment.batch_positions import PREFIX_SIZE, WALK_BYTES, Read, measure
+from odradek.storage.segment.checksums import BatchChecksums, TrustedBytes
 from odradek.storage.segment.gaps import without_empty
 from odradek.storage.segment.index_checks import do_ends_match, is_false_time, is_newer, is_true_position
 from odradek.storage.segment.offset_index import ENTRY_SIZE as OFFSET_ENTRY_SIZE
@@ -129,6 +130,7 @@ class Segment:
         "next_offset",
         "path",
         "suffix",
+        "trusted",
         "weight",
     )
 
@@ -152,7 +154,8 @@ class Segment:
         self.is_just_indexed = True
         """False if the last append is known to have added no index entry."""
         self.is_irregular = False
-        """Whether a large read has met empty or disordered batches here, so that later ones check the headers first."""
+        """Whether a large read has met empty or corrupt batches here, so that later ones look before they send."""
+        self.trusted = TrustedBytes()
         self._offsets: OffsetIndex | None = None
         self._times: TimeIndex | None = None
         self._tail = Tail()
@@ -371,6 +374,7 @@ class Segment:
         self._times = None
         self._hints = {}
         self._tail.clear()
+        self.trusted.forget()
 
     # writing
 
@@ -578,12 +582,13 @@ class Segment:
         may_block: bool = True,
         copied_max: int | None = None,
         skips_empty: bool = False,
+        verifies: bool = True,
     ) -> Buffer | range:
         """Read whole batches below `end_offset`, from the one that holds `offset` on, in at most `max_bytes`.
 
         With `min_one_batch` the first batch is returned even if it is larger. Above `copied_max` bytes, only the
-        unchecked byte range is returned. `skips_empty` leaves out batches that compaction has emptied.
-        Raises DiskError, and without `may_block` NotCachedError on a cache miss.
+        unchecked byte range is returned. `skips_empty` leaves out batches that compaction has emptied. Without
+        `verifies`, the caller checks the CRCs. Raises DiskError, and without `may_block` NotCachedError on a cache miss.
 
         Whatever the file contradicts is damage and no bug. So it raises CorruptSegmentError, and is not asserted.
         """
@@ -625,7 +630,10 @@ class Segment:
             data = pread(position, min(stop + PREFIX_SIZE, size) - position)
         except NotCachedError:
             raise NotCachedError(self.log_path, position, max(stop - position, 0) + PREFIX_SIZE) from None
-        return self._checked(data, offset, position, stop, skips_empty)
+        batches = self._checked(data, offset, position, stop, skips_empty)
+        if verifies and position < self.trusted.followed_from:
+            self._verify(data, offset, position, stop)
+        return batches
 
     def _position_limit(self, end_offset: int) -> int:
         """Return a position before which all batches below `end_offset` end. Outside the tail, it may be too high."""
@@ -650,6 +658,14 @@ class Segment:
             raise self._no_batch(position, offset)
         batches = data if stop == self._size else memoryview(data)[:length]
         return without_empty(batches, order.empty) if order.empty and skips_empty else batches
+
+    def _verify(self, data: Buffer, offset: int, position: int, stop: int) -> None:
+        """Raise CorruptSegmentError if a batch from `position` to `stop` has a wrong CRC, unless they are trusted."""
+        if self.trusted.covers(position, stop):
+            return
+        if not BatchChecksums().take(bytes(data), stop - position):
+            raise CorruptSegmentError(self.log_path, f"a batch at or after offset {offset} has a wrong checksum")
+        self.trusted.add(position, stop, self._size)
 
     def _end_of_last(self, pread: Read, offset: int, position: int, stop: int, end_offset: int) -> int:
         """Return where the last whole batch between `position` and `stop` ends, or where corruption begins."""

@@ -165,6 +165,11 @@ class Segments:
             if oldest is not self.active:
                 oldest.unload()
 
+    def forget_trust(self) -> None:
+        """Have all batches verified again at their next read."""
+        for segment in self._list:
+            segment.trusted.forget()
+
     def check_age(self, segment: Segment) -> Steps[None]:
         """Check a segment's largest timestamp against its batches, unless that was done. Raises DiskError."""
         if not segment.is_max_checked:

@@ -145,13 +145,12 @@ def test_leader_epochs_that_begin_anew_are_no_damage():
 @pytest.mark.parametrize(
     ("number", "change", "lost"),
     [
-        (5, (70, 1, 1), 15),
         (0, (12, 4, 64), 0),
         (7, (12, 4, 64), 21),
         (0, (12, 4, -1), 0),
         (5, (70, 1, 0), -1),
     ],
-    ids=["a record", "the first epoch", "the last epoch", "a lower epoch", "nothing"],
+    ids=["the first epoch", "the last epoch", "a lower epoch", "nothing"],
 )
 def test_what_only_a_follower_notices_is_found_when_it_refuses(number, change, lost):
     log, whole = _damaged(number, change, "stop")

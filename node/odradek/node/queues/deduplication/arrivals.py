@@ -12,6 +12,7 @@ from odradek.proto.kafka.record_batch import BatchHeader, InvalidBatchError, par
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.log.region import Region
 from odradek.storage.log.retention import NEVER
+from odradek.storage.partition.fetch_reads import read_damaged_batch
 from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.validation.arrival import NEAR_MS
 
@@ -23,6 +24,8 @@ def read_batches(log: PartitionLog, offset: int, bytes_max: int, end: int) -> St
     if data is None:
         yield cached
         data = log.read(offset, bytes_max, end)
+    if data is ErrorCode.CORRUPT_MESSAGE:  # one wrong checksum must not stop the queue's publishers
+        data = read_damaged_batch(log, offset)
     if isinstance(data, ErrorCode):
         raise ShareError(data, f"Offset {offset} cannot be read.")
     assert data is not None

@@ -35,6 +35,7 @@ from odradek.proto.kafka.schema import Buffer
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.region import Region
 from odradek.storage.log.retention import NEVER
+from odradek.storage.partition.fetch_reads import read_damaged_batch
 from odradek.storage.segment.gaps import record_places
 
 _FIRST: Final = attrgetter("first")
@@ -225,7 +226,7 @@ class BatchReader:
         if data == b"":
             data = log.read(offset, 1, committed, True, on_cached)
         if isinstance(data, ErrorCode):
-            raise ShareError(data, f"Offset {offset} cannot be read.")
+            return read_after_error(self._partition, offset, data)
         assert not isinstance(data, Region)
         return data
 
@@ -307,6 +308,19 @@ class BatchReader:
             self._decoded_bytes = 0
         self._decoded_at.update(dict.fromkeys(records, decoded))
         self._decoded_bytes += size
+
+
+def read_after_error(partition: LocalPartition, offset: int, error: ErrorCode) -> Buffer:
+    """Return the batch with a wrong checksum at which a read has failed, if no other replica has it. Raises ShareError.
+
+    The queue then serves its other messages, and the damaged ones wait."""
+    found: Buffer | ErrorCode = error
+    if error == ErrorCode.CORRUPT_MESSAGE:
+        is_mendable = partition.awaits_repair
+        found = ErrorCode.NOT_LEADER_OR_FOLLOWER if is_mendable else read_damaged_batch(partition.log, offset)
+    if isinstance(found, ErrorCode):
+        raise ShareError(found, f"Offset {offset} cannot be read.")
+    return found
 
 
 def _is_aborted(header: BatchHeader, aborts: _Aborts) -> bool:

@@ -1,0 +1,154 @@
+"""A byte of a record has changed on disk: no reader gets its batch, and a reader at the end verifies nothing."""
+
+import os
+from unittest.mock import Mock
+
+import pytest
+from tests.support.in_process.storage_kit import NOW_MS, Storage, append, batch
+
+from odradek.common.slices import finish
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.storage.log.region import Region, RegionGoneError
+from odradek.storage.log_config import LogConfig
+from odradek.storage.partition import upkeep
+from odradek.storage.partition.fetch_reads import read_damaged_batch
+from odradek.storage.segment.batch_positions import PREFIX_SIZE
+from odradek.storage.segment.checksums import BatchChecksums
+
+VALUE = bytes(10_000)
+SIZE = len(batch(value=VALUE))
+COUNT = 12
+PATH = f"data/t-0/{0:020}.log"
+CORRUPT = ErrorCode.CORRUPT_MESSAGE
+
+
+def _filled():
+    storage = Storage()
+    log = storage.open(LogConfig())
+    _fill(storage, log)
+    return storage, log
+
+
+def _fill(storage, log):
+    for _ in range(COUNT):
+        append(log, value=VALUE)
+    storage.flush()
+    log.offsets.high_watermark = log.log_end_offset
+
+
+def _rot(storage, offset):
+    storage.memory.flip_bit(PATH, offset * SIZE + 5000)
+
+
+def _read(log, offset, **options):
+    return log.read(offset, 1 << 20, log.log_end_offset, **options)
+
+
+def _taken(region):
+    while region:
+        region.take(3000)
+
+
+def _sent(region):
+    with open(os.devnull, "wb") as nowhere:
+        while region:
+            assert region.send(nowhere.fileno(), 25_000)
+
+
+@pytest.fixture
+def verified(monkeypatch):
+    """The number of bytes in each piece that is verified."""
+    sizes, take = [], BatchChecksums.take
+    monkeypatch.setattr(
+        BatchChecksums, "take", lambda self, data, size: sizes.append(size) or take(self, data, size)
+    )
+    return sizes
+
+
+def test_any_changed_bit_under_a_checksum_is_found_however_the_pieces_are_cut():
+    first, second = bytes(batch(1)), bytes(batch(2))
+    whole = first + second
+
+    def is_intact(data, piece):
+        checksums = BatchChecksums()
+        return all(
+            checksums.take(data[at : at + piece + PREFIX_SIZE], min(piece, len(data) - at))
+            for at in range(0, len(data), piece)
+        )
+
+    for piece in 1, 7, 21, len(first), len(first) + 10, len(whole):
+        assert is_intact(whole, piece)
+        for at in *range(17, len(first)), *range(len(first) + 17, len(whole)):
+            changed = whole[:at] + bytes([whole[at] ^ 4]) + whole[at + 1 :]
+            assert not is_intact(changed, piece), (piece, at)
+
+
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_a_reader_gets_the_batches_before_a_wrong_checksum_and_may_go_on_behind_it(is_restarted):
+    storage, log = _filled()
+    if is_restarted:
+        storage.restart()
+        log = storage.open(LogConfig())
+    _rot(storage, 3)
+    assert len(_read(log, 0)) == 3 * SIZE and log.damaged_offset == 3
+    assert _read(log, 3) is CORRUPT
+    assert len(_read(log, 4)) == 8 * SIZE
+
+
+@pytest.mark.parametrize("drain", [_taken, _sent])
+@pytest.mark.parametrize("offset", [0, 5, COUNT - 1])
+def test_a_region_fails_before_the_end_of_a_changed_batch_and_the_next_read_finds_it(drain, offset):
+    storage, log = _filled()
+    _rot(storage, offset)
+    region = _read(log, 0, copied_max=0)
+    with pytest.raises(RegionGoneError):
+        drain(region)
+    assert len(region) > (COUNT - 1 - offset) * SIZE
+    for before in range(offset):
+        assert len(_read(log, before, copied_max=0)) == SIZE
+    assert _read(log, offset, copied_max=0) is CORRUPT and log.damaged_offset == offset
+
+
+@pytest.mark.parametrize("copied_max", [None, 0])
+def test_bytes_are_verified_once_and_not_at_all_for_a_reader_at_the_end(verified, copied_max):
+    storage, log = _filled()
+
+    def read_from(offset):
+        found = _read(log, offset, copied_max=copied_max)
+        if isinstance(found, Region):
+            _sent(found)
+
+    read_from(0)
+    assert sum(verified) == COUNT * SIZE
+    _fill(storage, log)
+    read_from(COUNT)
+    read_from(0)
+    assert sum(verified) == COUNT * SIZE
+
+
+def _evict(storage, log):
+    storage.memory.evict()
+    assert _read(log, 0, on_ready=Mock()) is None
+
+
+def _check_retention(storage, log):
+    log.is_retention_due = True
+    finish(upkeep.maintain(log, NOW_MS))
+
+
+@pytest.mark.parametrize("event", [_evict, _check_retention])
+@pytest.mark.parametrize("offset", [2, COUNT + 2], ids=["verified before", "appended for a reader"])
+def test_bytes_that_may_have_left_the_page_cache_are_verified_again(event, offset):
+    storage, log = _filled()
+    _read(log, 0)
+    _fill(storage, log)
+    _rot(storage, offset)
+    event(storage, log)
+    assert len(_read(log, 0)) == offset * SIZE and log.damaged_offset == offset
+
+
+def test_a_queue_can_learn_the_extent_of_a_damaged_batch():
+    storage, log = _filled()
+    _rot(storage, 3)
+    assert _read(log, 3) is CORRUPT
+    assert read_damaged_batch(log, 3) == storage.memory.read(PATH)[3 * SIZE : 4 * SIZE]
