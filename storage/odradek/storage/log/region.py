@@ -1,9 +1,9 @@
 """A range of batches for a Fetch response that stays in its segment file until the socket has room for it.
 
-A region holds no file descriptor, so the segment may be truncated or deleted meanwhile. The order and the checksums of the
-batches are checked as they are sent. If the segment is gone or a check fails, the rest cannot be sent, and the client
-has to fetch again. In a segment where a check has failed before, and for consumers of a compacted log, a region reads
-its batch headers first, and ends before a batch that it could not serve.
+A region holds no file descriptor, so the segment may be truncated or deleted meanwhile. The batches' order and CRCs are
+checked as they are sent. If the segment is gone or a check fails, the rest cannot be sent, and the client has to fetch
+again. In a segment where a check has failed before, and for consumers of a compacted log, a region reads its batch
+headers first, and ends before a batch that it could not serve.
 
 `take` copies bytes. `send` uses `sendfile`, after which the socket refers to the file's pages until the client has read
 them. Deletion and compaction leave these pages as they are. A truncation zeroes the rest of the last page, and the next

@@ -588,7 +588,8 @@ class Segment:
 
         With `min_one_batch` the first batch is returned even if it is larger. Above `copied_max` bytes, only the
         unchecked byte range is returned. `skips_empty` leaves out batches that compaction has emptied. Without
-        `verifies`, the caller checks the CRCs. Raises DiskError, and without `may_block` NotCachedError on a cache miss.
+        `verifies`, the caller checks the CRCs.
+        Raises DiskError, and without `may_block` NotCachedError on a cache miss.
 
         Whatever the file contradicts is damage and no bug. So it raises CorruptSegmentError, and is not asserted.
         """
@@ -664,7 +665,9 @@ class Segment:
         if self.trusted.covers(position, stop):
             return
         if not BatchChecksums().take(bytes(data), stop - position):
-            raise CorruptSegmentError(self.log_path, f"a batch at or after offset {offset} has a wrong checksum")
+            raise CorruptSegmentError(
+                self.log_path, f"a batch at or after offset {offset} has a wrong checksum"
+            )
         self.trusted.add(position, stop, self._size)
 
     def _end_of_last(self, pread: Read, offset: int, position: int, stop: int, end_offset: int) -> int:
