@@ -14,6 +14,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from odradek.node.calls.call import CallPorts
+from odradek.node.calls.log_starts import LogStarts
 from odradek.node.cluster.addresses import BrokerAddresses
 from odradek.node.cluster.auto_topics import AutoTopicCreation
 from odradek.node.cluster.broker_endpoints import BrokerEndpoints
@@ -230,6 +231,7 @@ class Node:
             stores_history=lambda: self.image.data_level >= GROUPS_LEVEL,
             derives_epochs=lambda: self.image.data_level >= DERIVED_EPOCHS_LEVEL,
             wake_member=lambda group_id, member_id: self.queues.wake_member(group_id, member_id),
+            may_resume=lambda *position: self._log_starts.may_resume(*position),
         )
         self.coordinators = CoordinatorRuntime(
             self.node_id, self.config.coordinator_shards, self._new_machines, self._loop, self.wall_ms
@@ -420,6 +422,7 @@ class Node:
             log_config=self.log_config,
             wall_ms=self.wall_ms,
         )
+        self._log_starts = LogStarts(self.call_ports, lambda work: self.queues.spawn(work))
         self.publish = PublishService(
             self.router,
             self.access,

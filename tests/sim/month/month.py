@@ -38,6 +38,7 @@ SETTINGS = {
     "default.replication.factor": "3",
     "min.insync.replicas": "2",
     "odradek.coordinator.shards": "2",
+    "offsets.retention.minutes": "10080",  # the applications commit times, which no log start ever passes
     "max.incremental.fetch.session.cache.slots": "6",
     "group.initial.rebalance.delay.ms": "0",
 }

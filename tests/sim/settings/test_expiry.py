@@ -5,6 +5,7 @@ from tests.sim.settings.of_groups import Member
 from tests.sim.settings.stage import Stage
 
 from odradek.node.calls.named_producers import producer_id_of
+from odradek.node.coordinator.config import _FIELDS
 from odradek.proto.kafka.record_batch import TRANSACTIONAL
 
 A_MINUTE = {"offsets.retention.minutes": "1", "offsets.retention.check.interval.ms": "1000"}
@@ -47,6 +48,30 @@ def test_a_commit_to_a_group_that_is_long_empty_lasts_for_the_whole_retention(ki
         stage.wait(25)
         assert has_offset(stage)
         stage.wait(8)
+        assert not has_offset(stage) and not stage.ask("LIST_GROUPS").groups
+
+
+@pytest.mark.parametrize("brokers", [1, pytest.param(2, marks=pytest.mark.ci)])
+def test_without_the_setting_an_offset_stays_until_its_log_begins_after_it(brokers, monkeypatch):
+    monkeypatch.setitem(_FIELDS, "offsets.retention.minutes", ("offsets_retention_ms", 1))  # ten seconds
+
+    def delete_before(offset):
+        topics = [{"name": "t", "partitions": [{"offset": offset}]}]
+        assert (
+            not stage.ask("DELETE_RECORDS", topics=topics, timeout_ms=5000).topics[0].partitions[0].error_code
+        )
+        stage.wait(15)
+
+    with Stage({"offsets.retention.check.interval.ms": "1000"}, brokers) as stage:
+        stage.create("t")
+        stage.write("t", times=2)
+        commit(stage)
+        delete_before(2)
+        assert has_offset(stage), "the group has read everything, and more may come"
+        stage.write("t", times=2)
+        stage.wait(5)
+        assert has_offset(stage)
+        delete_before(3)
         assert not has_offset(stage) and not stage.ask("LIST_GROUPS").groups
 
 

@@ -65,6 +65,7 @@ class CoordinatorConfig:
     new_member_join_timeout_ms: int = 300_000  # how long a first JoinGroup may wait; no setting, as in Kafka
     offset_metadata_max_bytes: int
     offsets_retention_ms: int
+    is_offsets_retention_set: bool
     offsets_retention_check_interval_ms: int
     transaction_max_timeout_ms: int
     transactional_id_expiration_ms: int
@@ -89,6 +90,7 @@ class CoordinatorConfig:
         self._of_groups: dict[tuple[object, ...], GroupSettings] = {}
         for name, (field, factor) in _FIELDS.items():
             setattr(self, field, factor * int(str(settings.value(name))))
+        self.is_offsets_retention_set = bool(settings.set_values("offsets.retention.minutes"))
         self.migration_policy = str(settings.value("group.consumer.migration.policy")).lower()
 
     def _expiry_times_ms(self) -> tuple[int, int]:

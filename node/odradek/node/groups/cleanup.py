@@ -1,5 +1,8 @@
 """Removes committed offsets that have expired, and all offsets whose topic was deleted.
 
+Unless `offsets.retention.minutes` is set, an unused offset expires only once its log begins after it. Until then a
+consumer can go on there. That includes an offset at the end of its log, because the next records may come later.
+
 A shard may have many offsets, so each call of `step` does only a part of the work, and groups change in between. A
 tombstone is therefore returned by the same call that checks its offsets, so that any later commit follows it in the
 log.
@@ -19,6 +22,7 @@ from odradek.node.coordinator.result import MachineContext, Result
 from odradek.node.groups.commands import CommittedOffset
 from odradek.node.groups.group import AnyGroup
 from odradek.node.groups.pending import clearing_record
+from odradek.node.groups.ports import GroupPorts
 from odradek.node.groups.records import NO_TIMESTAMP, GroupTombstone, OffsetTombstone
 from odradek.node.groups.stored import STEP_ITEMS, StoredGroups, offset_tombstone
 from odradek.node.groups.table import GroupTable
@@ -43,7 +47,9 @@ class OffsetCleanup:
         config: CoordinatorConfig,
         groups: GroupTable,
         stored: StoredGroups,
+        ports: GroupPorts,
     ) -> None:
+        self._ports = ports
         self._config = config
         self._groups = groups
         self._stored = stored
@@ -150,8 +156,7 @@ class OffsetCleanup:
         commits, kept, seen = group.commits.ended, 0, 0
         expired: list[tuple[str, int]] = []
         for topic, partition, committed in self._offsets(group):
-            due_ms = self._due_ms(group, topic, committed)
-            if due_ms is not None and due_ms <= self._now.wall_ms and not group.commits.in_flight:
+            if self._is_expired(group, topic, partition, committed) and not group.commits.in_flight:
                 expired.append((topic, partition))
             else:
                 kept += 1
@@ -184,10 +189,13 @@ class OffsetCleanup:
         if partitions:
             self._out.records.append(offset_tombstone(group.group_id, partitions))
 
-    def _due_ms(self, group: AnyGroup, topic: str, committed: CommittedOffset) -> int | None:
-        """Return the wall time at which an offset expires in the group's current state, or None while it is in use."""
+    def _is_expired(self, group: AnyGroup, topic: str, partition: int, committed: CommittedOffset) -> bool:
         if (base_ms := group.unused_since_ms(topic, committed)) is None:
-            return None
+            return False
         if committed.expire_timestamp_ms != NO_TIMESTAMP:
-            return committed.expire_timestamp_ms
-        return base_ms + self._config.offsets_retention_ms
+            return committed.expire_timestamp_ms <= self._now.wall_ms
+        if self._now.wall_ms < base_ms + self._config.offsets_retention_ms:
+            return False
+        if self._config.is_offsets_retention_set:
+            return True
+        return not self._ports.may_resume(topic, committed.topic_id, partition, committed.offset)

@@ -31,4 +31,6 @@ class GroupPorts:
     """Whether all nodes accept a member epoch that no record of the member has (`modern/group`)."""
     wake_member: Callable[[str, str], None] = lambda group_id, member_id: None
     """Asks the node of a share group's member for a heartbeat. That may get lost."""
+    may_resume: Callable[[str, bytes, int, int], bool] = lambda topic, topic_id, partition, offset: False
+    """Whether a partition's log may still reach back to an offset."""
     totals: RebalanceTotals = field(default_factory=RebalanceTotals)

@@ -142,7 +142,7 @@ class GroupShard(Machine):
         self._migrating = ClassicMembers(config, groups, self._consumers, history, ports, self._new_member_id)
         self._offsets = GroupOffsets(groups, rebalances)
         self._running = RunningGroups(groups, rebalances, history)
-        self._cleanup = OffsetCleanup(config, groups, self.stored)
+        self._cleanup = OffsetCleanup(config, groups, self.stored, ports)
 
     def _protocol_of(self, group: ModernGroup) -> ModernProtocol[Any]:
         if isinstance(group, ShareGroup):

@@ -158,8 +158,8 @@ ROWS = (
     Row("offsets.retention.check.interval.ms", "LONG", "600000", ">=1", SUPPORTED,
         doc="How often the cluster deletes the committed offsets that have expired under offsets.retention.minutes."),
     Row("offsets.retention.minutes", "INT", "10080", ">=1", SUPPORTED,
-        doc="How long the cluster keeps the committed offsets of a group that has no members. After this time, the"
-        " group loses its saved position."),
+        doc="How long the cluster keeps the committed offsets of a group that has no members. If this is not"
+        " set, an offset also stays until its partition has deleted the record there."),
     Row("offsets.topic.compression.codec", "INT", "0", "", NOT_APPLICABLE),
     Row("offsets.topic.num.partitions", "INT", "8", ">=1", SUPPORTED,
         doc="Number of coordinator shards of a new cluster, up to 1024, if odradek.coordinator.shards is not set"
