@@ -157,15 +157,15 @@ async def test_a_producer_goes_on_when_its_user_is_back(ca):
     async with (
         Broker(settings=secured(ca)) as broker,
         Admin(broker.grpc_servers, security=login(ca, "root")) as admin,
+        Producer(broker.grpc_servers, security=login(ca, "bob", "b")) as producer,
     ):
-        async with Producer(broker.grpc_servers, security=login(ca, "bob", "b")) as producer:
-            for offset in range(2):
-                with pytest.raises(AuthenticationError):
-                    await producer.publish("t", b"lost")
-                await admin.create_acls([Acl("User:bob", "all", "topic", "*")])
-                await admin.set_user("bob", "b")
-                assert (await producer.publish("t", b"v")).offset == offset
-                await admin.delete_user("bob")
+        for offset in range(2):
+            with pytest.raises(AuthenticationError):
+                await producer.publish("t", b"lost")
+            await admin.create_acls([Acl("User:bob", "all", "topic", "*")])
+            await admin.set_user("bob", "b")
+            assert (await producer.publish("t", b"v")).offset == offset
+            await admin.delete_user("bob")
 
 
 @pytest.mark.ci

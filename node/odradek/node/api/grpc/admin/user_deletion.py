@@ -1,7 +1,7 @@
 """Deletes a SCRAM user with its ACLs and quotas, so that a later user of that name inherits nothing.
 
-The controller removes the user's keys and tokens with the last credential. The password goes first, so a deletion that is
-interrupted opens nothing. Its repetition only names the ACLs that are left, because they may be a certificate's.
+The controller removes the user's keys and tokens with the last credential. The password goes first, so an interrupted
+deletion opens nothing. Its repetition only points to the ACLs that are left, because they may be a certificate's.
 """
 
 from __future__ import annotations
