@@ -9,7 +9,7 @@ from tests.support.in_process.cluster import LONG_TIMEOUTS, Cluster
 from tests.support.in_process.queue_worker import ACCEPT, Queue
 from tests.support.waiting import until
 
-from odradek.node.api.grpc.admin import group_service, topic_service
+from odradek.node.api.grpc.admin import topic_service
 from odradek.node.metadata.image import ResourceType
 from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
 from odradek.v1 import queue_service_pb2 as pb
@@ -73,7 +73,7 @@ async def test_the_controller_keeps_a_config_from_a_default_and_drops_it_with_it
     ]
     assert not (await queue.call().send(asked)).responses[0].error_code
     assert (await queue.ask("describe")).queue.configs["share.isolation.level"] == "read_committed"
-    await group_service.delete_group(queue.call(), group_service.pb.DeleteGroupRequest(group_id="brief"))
+    await queue.ask("delete", queue="brief")
     await until(lambda: not member.node.image.config(ResourceType.GROUP, "brief"))
 
 

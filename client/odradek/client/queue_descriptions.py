@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 class _CreatedQueueItems(NamedTuple):
     """The items of a `CreatedQueue` as a tuple."""
 
-    #: Whether the call created the queue. It is False if the queue already existed and read this topic.
+    #: Whether the call created the queue.
     created: bool
     topic: str
     #: The topic that receives the queue's dead letters, or "" if the queue discards them.
@@ -37,13 +37,13 @@ class CreatedQueue(ExtendedTuple, _CreatedQueueItems):
     #: How many messages that were already in the topic the new queue will not deliver. To have them delivered, create
     #: the queue with `start="earliest"`.
     skipped: int = 0
-    #: How many waiting messages an existing queue dropped because you changed its `bindings`.
-    dropped: int | None = None
     #: The new queue will deliver at most this many of the messages that were already in the topic.
     included: int = 0
     #: How many messages already in the topic an existing queue will now deliver, because they match its new `bindings`
     #: but did not match the old ones.
     added: int | None = None
+    #: Whether the queue existed, and now reads `topic` in addition to its other topics.
+    topic_added: bool = False
 
 
 class BoundQueue(NamedTuple):
@@ -51,8 +51,6 @@ class BoundQueue(NamedTuple):
 
     topic: str
     bindings: tuple[str, ...]
-    #: How many waiting messages no longer match the bindings, or None if unknown.
-    dropped: int | None
     #: How many messages already in the topic the queue will now deliver because they match a new binding, or None if
     #: the number is unknown.
     added: int | None
@@ -60,8 +58,8 @@ class BoundQueue(NamedTuple):
     missing: tuple[str, ...]
 
 
-def binding_counts(done: pb.CreateQueueResponse | pb.BindQueueResponse) -> dict[str, int | None]:
-    return {name: getattr(done, name) if done.HasField("dropped") else None for name in ("dropped", "added")}
+def added_count(done: pb.CreateQueueResponse | pb.BindQueueResponse) -> int | None:
+    return done.added if done.HasField("added") else None
 
 
 def skipped_text(name: str, queue: CreatedQueue) -> str:

@@ -216,12 +216,10 @@ class GetGroupResponse(_message.Message):
 
 class DeleteGroupRequest(_message.Message):
     def _response(self) -> DeleteGroupResponse: ...
-    __slots__ = ("group_id", "refuse_queue")
+    __slots__ = ("group_id",)
     GROUP_ID_FIELD_NUMBER: _ClassVar[int]
-    REFUSE_QUEUE_FIELD_NUMBER: _ClassVar[int]
     group_id: str
-    refuse_queue: bool
-    def __init__(self, group_id: _Optional[str] = ..., refuse_queue: _Optional[bool] = ...) -> None: ...
+    def __init__(self, group_id: _Optional[str] = ...) -> None: ...
 
 class DeleteGroupResponse(_message.Message):
     __slots__ = ()

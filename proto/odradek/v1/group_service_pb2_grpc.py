@@ -84,10 +84,9 @@ class GroupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def DeleteGroup(self, request, context):
-        """Deletes a group and its committed offsets. If the group is a queue, the call also deletes the queue's settings, but
-        keeps the topics that the queue reads. The caller needs the Delete permission on the group. Fails with NOT_FOUND
-        for an unknown group, and with FAILED_PRECONDITION (NON_EMPTY_GROUP) if the group has members. To delete a queue
-        that an AMQP (RabbitMQ) client created, delete the queue's topic with TopicService.DeleteTopic instead.
+        """Deletes a group and its committed offsets. The caller needs the Delete permission on the group. Fails with
+        NOT_FOUND for an unknown group, and with FAILED_PRECONDITION (NON_EMPTY_GROUP) if the group has members. A queue is
+        refused with FAILED_PRECONDITION (POLICY_VIOLATION): delete it with QueueService.DeleteQueue.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

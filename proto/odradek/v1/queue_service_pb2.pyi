@@ -240,22 +240,33 @@ class CreateQueueRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., topic: _Optional[str] = ..., partition_count: _Optional[int] = ..., replication_factor: _Optional[int] = ..., bindings: _Optional[_Iterable[str]] = ..., max_deliveries: _Optional[int] = ..., backoff_ms: _Optional[int] = ..., backoff_max_ms: _Optional[int] = ..., lock_duration_ms: _Optional[int] = ..., dead_letter_topic: _Optional[str] = ..., start: _Optional[_Union[_record_pb2.Edge, str]] = ..., configs: _Optional[_Mapping[str, str]] = ..., topic_configs: _Optional[_Mapping[str, str]] = ..., start_offsets: _Optional[_Mapping[int, int]] = ..., ordered: _Optional[bool] = ..., max_length: _Optional[int] = ..., max_bytes: _Optional[int] = ...) -> None: ...
 
 class CreateQueueResponse(_message.Message):
-    __slots__ = ("created", "topic", "dead_letter_topic", "skipped", "dropped", "included", "added")
+    __slots__ = ("created", "topic", "dead_letter_topic", "skipped", "included", "added", "topic_added")
     CREATED_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     DEAD_LETTER_TOPIC_FIELD_NUMBER: _ClassVar[int]
     SKIPPED_FIELD_NUMBER: _ClassVar[int]
-    DROPPED_FIELD_NUMBER: _ClassVar[int]
     INCLUDED_FIELD_NUMBER: _ClassVar[int]
     ADDED_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ADDED_FIELD_NUMBER: _ClassVar[int]
     created: bool
     topic: str
     dead_letter_topic: str
     skipped: int
-    dropped: int
     included: int
     added: int
-    def __init__(self, created: _Optional[bool] = ..., topic: _Optional[str] = ..., dead_letter_topic: _Optional[str] = ..., skipped: _Optional[int] = ..., dropped: _Optional[int] = ..., included: _Optional[int] = ..., added: _Optional[int] = ...) -> None: ...
+    topic_added: bool
+    def __init__(self, created: _Optional[bool] = ..., topic: _Optional[str] = ..., dead_letter_topic: _Optional[str] = ..., skipped: _Optional[int] = ..., included: _Optional[int] = ..., added: _Optional[int] = ..., topic_added: _Optional[bool] = ...) -> None: ...
+
+class DeleteQueueRequest(_message.Message):
+    def _response(self) -> DeleteQueueResponse: ...
+    __slots__ = ("queue",)
+    QUEUE_FIELD_NUMBER: _ClassVar[int]
+    queue: str
+    def __init__(self, queue: _Optional[str] = ...) -> None: ...
+
+class DeleteQueueResponse(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
 
 class BindQueueRequest(_message.Message):
     def _response(self) -> BindQueueResponse: ...
@@ -275,18 +286,16 @@ class BindQueueRequest(_message.Message):
     def __init__(self, queue: _Optional[str] = ..., topic: _Optional[str] = ..., add: _Optional[_Iterable[str]] = ..., remove: _Optional[_Iterable[str]] = ..., replace: _Optional[bool] = ..., validate_only: _Optional[bool] = ...) -> None: ...
 
 class BindQueueResponse(_message.Message):
-    __slots__ = ("topic", "bindings", "dropped", "added", "missing")
+    __slots__ = ("topic", "bindings", "added", "missing")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     BINDINGS_FIELD_NUMBER: _ClassVar[int]
-    DROPPED_FIELD_NUMBER: _ClassVar[int]
     ADDED_FIELD_NUMBER: _ClassVar[int]
     MISSING_FIELD_NUMBER: _ClassVar[int]
     topic: str
     bindings: _containers.RepeatedScalarFieldContainer[str]
-    dropped: int
     added: int
     missing: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, topic: _Optional[str] = ..., bindings: _Optional[_Iterable[str]] = ..., dropped: _Optional[int] = ..., added: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ...) -> None: ...
+    def __init__(self, topic: _Optional[str] = ..., bindings: _Optional[_Iterable[str]] = ..., added: _Optional[int] = ..., missing: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Queue(_message.Message):
     __slots__ = ("name", "topics", "counts", "partitions", "workers", "max_deliveries", "backoff_ms", "backoff_max_ms", "lock_duration_ms", "dead_letter_topic", "configs", "amqp", "ordered", "max_length", "max_bytes", "overflow", "sqs")

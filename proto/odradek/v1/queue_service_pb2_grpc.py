@@ -10,8 +10,7 @@ from odradek.v1 import queue_service_pb2 as odradek_dot_v1_dot_queue__service__p
 class QueueServiceStub:
     """Delivers queue messages to workers, and manages queues. Each message goes to one worker, and is redelivered if the
     worker fails. A queue's messages are the records of a topic. The cluster stores the queue's progress and settings in
-    a group with the queue's name, here called the queue's group. Send messages with RecordService.Publish, and delete a
-    queue with GroupService.DeleteGroup.
+    a group with the queue's name, here called the queue's group. Send messages with RecordService.Publish.
 
     You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE while the cluster
     chooses a new leader or coordinator. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if queues are turned off,
@@ -40,6 +39,11 @@ class QueueServiceStub:
                 '/odradek.v1.QueueService/BindQueue',
                 request_serializer=odradek_dot_v1_dot_queue__service__pb2.BindQueueRequest.SerializeToString,
                 response_deserializer=odradek_dot_v1_dot_queue__service__pb2.BindQueueResponse.FromString,
+                _registered_method=True)
+        self.DeleteQueue = channel.unary_unary(
+                '/odradek.v1.QueueService/DeleteQueue',
+                request_serializer=odradek_dot_v1_dot_queue__service__pb2.DeleteQueueRequest.SerializeToString,
+                response_deserializer=odradek_dot_v1_dot_queue__service__pb2.DeleteQueueResponse.FromString,
                 _registered_method=True)
         self.DescribeQueue = channel.unary_unary(
                 '/odradek.v1.QueueService/DescribeQueue',
@@ -111,8 +115,7 @@ class QueueServiceStub:
 class QueueServiceServicer:
     """Delivers queue messages to workers, and manages queues. Each message goes to one worker, and is redelivered if the
     worker fails. A queue's messages are the records of a topic. The cluster stores the queue's progress and settings in
-    a group with the queue's name, here called the queue's group. Send messages with RecordService.Publish, and delete a
-    queue with GroupService.DeleteGroup.
+    a group with the queue's name, here called the queue's group. Send messages with RecordService.Publish.
 
     You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE while the cluster
     chooses a new leader or coordinator. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if queues are turned off,
@@ -166,6 +169,9 @@ class QueueServiceServicer:
         could delete unprocessed messages. If an AMQP client created the queue, this call cannot change the queue's topic,
         bindings or dead-letter topic. The call also cannot create a second queue on such a queue's topic. A call that is
         rejected for these reasons changes nothing.
+
+        FAILED_PRECONDITION (POLICY_VIOLATION) means that `start` is needed, that the new bindings would drop waiting
+        messages, or that a new queue has the name of another topic than the one that it reads.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -175,7 +181,17 @@ class QueueServiceServicer:
         """Adds and removes bindings, which are patterns such as `order.*`. A queue with bindings receives only the messages
         whose `route` field matches one of them. The call is safe to repeat, and concurrent calls do not undo each other.
         The caller needs the Read and AlterConfigs permissions on the queue's group, and Read on the topic. The call fails
-        with INVALID_ARGUMENT if a pattern is invalid, or if the change would leave the queue without bindings.
+        with INVALID_ARGUMENT if a pattern is invalid, or if the change would leave the queue without bindings. It fails
+        with FAILED_PRECONDITION (POLICY_VIOLATION) if a message that waits for its first delivery would match no binding.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeleteQueue(self, request, context):
+        """Deletes a queue with its settings and its progress, but keeps its topics. The caller needs the Delete permission on
+        the queue's group. Fails with FAILED_PRECONDITION (NON_EMPTY_GROUP) if the queue has workers. To delete a queue
+        that an AMQP or SQS client created, delete the queue's topic with TopicService.DeleteTopic instead.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -259,9 +275,10 @@ class QueueServiceServicer:
 
     def PurgeQueue(self, request, context):
         """Removes messages from a queue without delivering them. By default, the call removes all messages that are waiting
-        for delivery. The records stay in the topic, and other queues and consumer groups still receive them. A failed call
-        may already have removed the messages of some partitions. As in SQS, a queue that an SQS client created also loses
-        the messages that have been received and not yet deleted.
+        for delivery. The records stay in the topic, and other queues and consumer groups still receive them. The call
+        removes nothing if a partition has no leader. If a leader fails during the call, the error says how many messages
+        are removed. As in SQS, a queue that an SQS client created also loses the messages that have been received and not
+        yet deleted.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -324,6 +341,11 @@ def add_QueueServiceServicer_to_server(servicer, server):
                     servicer.BindQueue,
                     request_deserializer=odradek_dot_v1_dot_queue__service__pb2.BindQueueRequest.FromString,
                     response_serializer=odradek_dot_v1_dot_queue__service__pb2.BindQueueResponse.SerializeToString,
+            ),
+            'DeleteQueue': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteQueue,
+                    request_deserializer=odradek_dot_v1_dot_queue__service__pb2.DeleteQueueRequest.FromString,
+                    response_serializer=odradek_dot_v1_dot_queue__service__pb2.DeleteQueueResponse.SerializeToString,
             ),
             'DescribeQueue': grpc.unary_unary_rpc_method_handler(
                     servicer.DescribeQueue,
@@ -401,8 +423,7 @@ def add_QueueServiceServicer_to_server(servicer, server):
 class QueueService:
     """Delivers queue messages to workers, and manages queues. Each message goes to one worker, and is redelivered if the
     worker fails. A queue's messages are the records of a topic. The cluster stores the queue's progress and settings in
-    a group with the queue's name, here called the queue's group. Send messages with RecordService.Publish, and delete a
-    queue with GroupService.DeleteGroup.
+    a group with the queue's name, here called the queue's group. Send messages with RecordService.Publish.
 
     You can call any node. Calls fail with NOT_FOUND if the queue does not exist, and with UNAVAILABLE while the cluster
     chooses a new leader or coordinator. They fail with UNIMPLEMENTED (UNSUPPORTED_VERSION) if queues are turned off,
@@ -482,6 +503,33 @@ class QueueService:
             '/odradek.v1.QueueService/BindQueue',
             odradek_dot_v1_dot_queue__service__pb2.BindQueueRequest.SerializeToString,
             odradek_dot_v1_dot_queue__service__pb2.BindQueueResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteQueue(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/odradek.v1.QueueService/DeleteQueue',
+            odradek_dot_v1_dot_queue__service__pb2.DeleteQueueRequest.SerializeToString,
+            odradek_dot_v1_dot_queue__service__pb2.DeleteQueueResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -192,7 +192,7 @@ def test_what_exists_and_differs_blocks_or_is_updated_but_stays_at_a_start(defin
     assert set(outcomes(definitions.load(file_with(2), vhost=v, is_at_start=True))) == {"skipped"}
     assert definitions.export() == before
     report = definitions.load(file_with(2), vhost=v, is_partial=True)
-    assert outcomes(report) == ["skipped", "update", "blocking", "update", "blocking"]
+    assert outcomes(report) == ["skipped", "update", "update", "update", "blocking"]
     assert definitions.node.image.config(ResourceType.GROUP, f"{v}-a")["odradek.share.max.deliveries"] == "2"
     assert definitions.export(v)["policies"][0]["definition"] == {"expires": 2}
 

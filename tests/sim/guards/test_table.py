@@ -240,9 +240,7 @@ TABLE = (
                                                                                 CONFIG, sets("retention.ms=1"), CONFIG),
     Row("UpdateConfigs", "group", calls.update_config(GROUP, "odradek.share.bindings", "other:a"),
             CONFIG, sets("odradek.share.bindings=other:a"), sets("odradek.share.bindings=other:a")),
-    Row("DeleteGroup", "", calls.rpc("DeleteGroup", lambda it: {"group_id": it.group}), INVALID, NO_CONFIGS, NO_GROUP),
-    Row("DeleteGroup", "unused", calls.rpc("DeleteGroup", lambda it: {"group_id": it.group, "refuse_queue": True}),
-                                                                                INVALID, POLICY, NO_GROUP),
+    Row("DeleteGroup", "", calls.rpc("DeleteGroup", lambda it: {"group_id": it.group}), INVALID, POLICY, NO_GROUP),
     Row("SetGroupOffsets", "", calls.set_group_offsets,                         INVALID, INVALID, CLASSIC,
             exclusive=INVALID),
     Row("DeleteGroupOffsets", "", calls.delete_group_offsets,                   NO_GROUP, NO_GROUP, NO_GROUP),
@@ -253,7 +251,8 @@ TABLE = (
             sets("odradek.share.max.deliveries=2"), sets("odradek.share.max.deliveries=2"), CONFIG, sqs=INVALID),
     Row("CreateQueue", "other group", calls.create_queue(other_group),          INVALID, SECOND, CONFIG),
     Row("CreateQueue", "dead letters", calls.create_queue(own, dead_letter_topic="dlq.all"), INVALID, SAME, CONFIG),
-    Row("BindQueue", "", calls.of_queue("BindQueue", add=["a"], validate_only=True),        INVALID, SAME, NO_GROUP),
+    Row("BindQueue", "", calls.of_queue("BindQueue", add=["a"]),                          INVALID, POLICY, NO_GROUP),
+    Row("DeleteQueue", "", calls.of_queue("DeleteQueue"),                       INVALID, NO_CONFIGS, NO_GROUP),
     Row("Receive", "own", calls.receive(own),                                   SAME, SAME, SHARE),
     Row("Receive", "other group", calls.receive(other_group),                   INVALID, SECOND, SECOND),
     Row("Receive", "other topic", calls.receive(other_topic),                   INVALID, SAME, SHARE),
@@ -282,7 +281,7 @@ TABLE = (
     Row("RestoreAws", "", calls.restore_sqs_queue,                              POLICY, POLICY, POLICY),
     # HTTP: the console calls the methods of gRPC
     Row("POST /odradek.v1.METHOD", "group", calls.post("GroupService/DeleteGroup", lambda it: {"groupId": it.group}),
-                                                                                INVALID, NO_CONFIGS, NO_GROUP),
+                                                                                INVALID, POLICY, NO_GROUP),
     Row("POST /odradek.v1.METHOD", "topic", calls.post("TopicService/DeleteTopic", lambda it: {"name": it.topic}),
                                                                                 AMQP_GONE, TOPIC_GONE, INTERNAL),
     # HTTP: the schema registry
@@ -461,6 +460,7 @@ def test_another_users_exclusive_queue_has_the_outcome_that_a_row_names(stranger
 @rows(
     "DELETE_GROUPS",
     "DeleteGroup",
+    "DeleteQueue",
     "DELETE_SHARE_GROUP_OFFSETS",
     "ALTER_PARTITION_REASSIGNMENTS",
     "DeleteTopic",
@@ -534,7 +534,7 @@ def test_only_the_guarded_items_of_a_request_fail(clients):
 
 def test_a_new_queue_does_not_inherit_the_bindings_of_one_that_release_0_5_has_begun_to_delete(clients):
     target = NativeQueue(clients)
-    clients.grpc("BindQueue", queue=target.group, add=["old"])
+    clients.grpc("BindQueue", queue=target.group, add=["old", "#"])
     calls.alter(GROUP, "odradek.share.deleting=true")(target)
     calls.delete_group(target)
     clients.grpc("CreateQueue", queue=target.group, dead_letter_topic="dlq.all")

@@ -22,11 +22,9 @@ from tests.sim.setup_and_end import read_all, wait_for_full_isr
 
 from odradek.client.consumer import queue_state
 from odradek.client.consumer.queue_state import Disposition, QueueConsumerState
-from odradek.node.api.grpc.admin.group_service import delete_group
-from odradek.node.api.grpc.queues.queue_service import create_queue, describe_queue, receive
+from odradek.node.api.grpc.queues.queue_service import create_queue, delete_queue, describe_queue, receive
 from odradek.node.api.grpc.records.record_service import publish
 from odradek.v1 import queue_service_pb2 as pb
-from odradek.v1.group_service_pb2 import DeleteGroupRequest
 from odradek.v1.record_service_pb2 import PublishRequest
 
 TASKS, UNREAD, UNMATCHED = "tasks", "unread", "unmatched"
@@ -281,7 +279,7 @@ class QueueLoad:
     async def _check_idle_queues(self, client):
         counts = await self._counts(UNMATCHED)
         self.verdict.check(not (counts.ready or counts.lost), "Q7 unmatched messages do not count", counts)
-        await self._ask(delete_group, DeleteGroupRequest(group_id=UNREAD))
+        await self._ask(delete_queue, pb.DeleteQueueRequest(queue=UNREAD))
         await self._ask(publish, PublishRequest(topic=UNREAD, records=[{"value": b"later"}]))
         await self.create(client)
         counts = await self._counts(UNREAD)

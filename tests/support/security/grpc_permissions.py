@@ -63,6 +63,7 @@ ROWS = [
         T | {"queue": "o", "dead_letter_topic": ""},
     ),
     ("BindQueue", f"{READ_Q}, ALTER_CONFIGS GROUP q", Q | {"add": ["#"]}),
+    ("DeleteQueue", "DELETE GROUP q", Q),
     ("DescribeQueue", "DESCRIBE GROUP q, DESCRIBE TOPIC q", Q),
     ("ListQueues", "", {}),
     ("ListExchanges", "", {}),

@@ -74,7 +74,7 @@ from odradek.client.queue_descriptions import (
     PeekedMessage,
     Queue,
     RedriveOutcome,
-    binding_counts,
+    added_count,
     exchanges_of,
     peeked_of,
     queue_of,
@@ -279,7 +279,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
 
     async def delete_group(self, group_id: str) -> None:
         """Delete a group that has no members, and its offsets. A queue is refused: use `delete_queue`."""
-        await self._call_once(group_pb.DeleteGroupRequest(group_id=group_id, refuse_queue=True))
+        await self._call_once(group_pb.DeleteGroupRequest(group_id=group_id))
 
     async def list_group_offsets(
         self, group_id: str, *, include_lag_ms: bool = False
@@ -375,9 +375,10 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
     ) -> CreatedQueue:
         """Create a queue with its topic and dead-letter topic, or change the given settings of an existing queue.
 
-        * `topic` (the queue's name): the topic that the queue takes its messages from.
+        * `topic` (the queue's name): the topic that the queue takes its messages from. An existing queue reads it in
+          addition to its other topics.
         * `bindings`: patterns such as `order.*`. The queue gets only messages whose `route` matches a pattern. In an
-          existing queue, these patterns replace the old ones, and waiting messages that no longer match are dropped.
+          existing queue, these patterns replace the old ones. The call fails if a waiting message would not match.
         * `partition_count`, `replication_factor`, `topic_configs`: the settings of the topic, if the call creates it.
         * `max_deliveries` (5): how many times a message is delivered before it becomes a dead letter.
         * `backoff_ms` (1000): the delay before the first retry. The delay doubles up to `backoff_max_ms` (900000).
@@ -393,8 +394,8 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         * `configs`: further settings of the queue, which the settings reference lists as group settings.
 
         Without `start`, a queue that you delete and create again continues where the deleted queue stopped. A new queue
-        with the same name as its topic starts at the first message that no other queue or consumer group has read. Any
-        other new queue gets only new messages.
+        with the same name as its topic gets all of its messages, and needs `start` if another queue or consumer group
+        has read some. Any other new queue gets only new messages.
         """
         if isinstance(bindings, str):
             raise TypeError("bindings must be a list of patterns, not one str")
@@ -423,7 +424,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         )
         with explaining_old_nodes():
             done = await self._call(request)
-        return value_of(CreatedQueue, done, **binding_counts(done))
+        return value_of(CreatedQueue, done, added=added_count(done))
 
     async def bind_queue(
         self,
@@ -438,9 +439,9 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         """Add or remove a queue's bindings, the patterns that select messages by `route`. You cannot remove the last
         binding.
 
-        With `replace`, the queue keeps only the patterns in `add`. The queue drops waiting messages that no longer
-        match, and may deliver messages that are already in the topic and match a new pattern. With `validate_only`, the
-        call only counts the messages that the queue would lose and gain."""
+        With `replace`, the queue keeps only the patterns in `add`. The call fails if a waiting message would no
+        longer match. The queue may deliver messages that are already in the topic and match a new pattern. With
+        `validate_only`, the call only counts those, or fails as the change would."""
         if isinstance(add, str) or isinstance(remove, str):
             raise TypeError("add and remove must be lists of patterns, not one str")
         request = queue_pb.BindQueueRequest(
@@ -452,7 +453,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
             validate_only=validate_only,
         )
         done = await self._call(request)
-        return value_of(BoundQueue, done, **binding_counts(done))
+        return value_of(BoundQueue, done, added=added_count(done))
 
     async def list_queues(self) -> AsyncIterator[str]:
         """Yield the queue names in order. If the list is incomplete, an error is raised after the last name."""
@@ -549,7 +550,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         if queue.amqp or queue.sqs:
             await self.delete_topic(name)
         else:
-            await self._call_once(group_pb.DeleteGroupRequest(group_id=name))
+            await self._call_once(queue_pb.DeleteQueueRequest(queue=name))
         return queue
 
     # -- transactions

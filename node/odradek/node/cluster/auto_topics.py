@@ -92,6 +92,10 @@ class AutoTopicCreation:
                     asyncio.get_running_loop().call_later(
                         _FAILURE_KEPT_S, self._failures.pop, result.name, None
                     )
+                elif result.error_code == ErrorCode.INVALID_TOPIC_EXCEPTION:
+                    self._refusals.warn(
+                        "name", "topic %s is not created: %s", result.name, result.error_message
+                    )
                 elif result.error_code not in _EXPECTED:
                     text = (
                         "topic %s could not be created with default.replication.factor and num.partitions: %s"

@@ -77,7 +77,8 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
      "Filters that select records by their route, a label that the producer sets. Write each filter as"
      " `topic:pattern`. If a topic has filters, the group receives only the records whose route matches one of the"
      " patterns. From a topic without filters, the group receives every record. In a pattern such as `order.*`, `*`"
-     " matches one word and `#` matches any number of words."),
+     " matches one word and `#` matches any number of words. A change fails if a waiting record would no longer"
+     " match."),
     (DELETING, "BOOLEAN", "false", "",
      "Do not set this yourself. Odradek uses it to mark a queue that is being deleted, so that a new queue with the"
      " same name does not inherit the old queue's settings."),

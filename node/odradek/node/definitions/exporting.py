@@ -238,6 +238,7 @@ class _Exporter:
         topics = [one.topic_name for one in await lookup.offsets_by_topic(call, name, as_node=False)]
         patterns = lookup.patterns_of(lookup.settings_of(call, name))
         own = self._image.config(ResourceType.GROUP, name)
+        topics.sort(key=lambda topic: topic != name)  # a new queue may not pass over the topic of its name
         left_out = [BINDINGS, DEAD_LETTER_TOPIC]
         if set(listed_topics(own)) == set(topics):  # an import lists each of them once the queue reads it
             left_out.append(LIMITED_TOPICS)

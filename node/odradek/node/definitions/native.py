@@ -123,10 +123,7 @@ class NativeChecker:
         elif spec.bindings:
             settings = lookup.settings_of(self._scope.new_call(), spec.name)
             if lookup.patterns_of(settings).get(topic) != bindings.patterns_in(spec.bindings):
-                return self._scope.conflict(
-                    "it exists with other bindings, and new ones may drop waiting messages:"
-                    " change them with `odradek queue bind --replace`"
-                )
+                differing.append("bind")
         if not differing:
             return UNCHANGED
         difference = f"it differs in {', '.join(differing)}"

@@ -50,16 +50,17 @@ _PEEKED_STATES: Final = {
 }
 
 _DETAILS: Final = {
-    "bind": "The queue drops waiting messages that match no binding. Count them first with --dry-run.",
-    "unbind": "The queue drops waiting messages that no longer match. Count them first with --dry-run.",
+    "bind": "The command fails if a waiting message would match no binding.",
+    "unbind": "The command fails if a waiting message would match no binding.",
     "create": """\
 For a new queue, the command also creates the topic and the dead-letter topic. For an existing
-queue, a different --topic makes the queue read that topic too. Durations need a unit, as in 30s.
+queue, it changes only the given settings, and a different --topic makes the queue read that topic
+too, after a question at a terminal. Durations need a unit, as in 30s.
 
 Without --from-start or --from-end, a new queue normally receives only messages published from now
-on. If the topic has the queue's name, the queue also receives older messages that no group or queue
-has read. A queue that replaces a deleted queue of the same name receives the messages published
-since the deletion.
+on. If the topic has the queue's name, the queue also receives its older messages, and needs one of
+the two options if a group or queue has read some. A queue that replaces a deleted queue of the same
+name receives the messages published since the deletion.
 
 If an AMQP (RabbitMQ) client created the queue, this command can change the queue's settings, but
 not its topic, bindings or dead-letter topic.""",
@@ -181,8 +182,8 @@ def _fill_create(verbs: Verbs) -> None:
         "--bind", metavar="PATTERN", action="append", default=[],
         help="receive only messages whose route, such as order.paid, matches this pattern; * matches"
         " one dot-separated word and # any number of words;"
-        " repeatable. On an existing queue, this replaces the bindings and drops waiting messages that no"
-        " longer match; count them first with `queue bind --replace --dry-run`",
+        " repeatable. On an existing queue, this replaces the bindings, and fails if a waiting message would no"
+        " longer match",
     )  # fmt: skip
     starts = create.add_mutually_exclusive_group()
     for flag, edge, text in (
@@ -224,6 +225,7 @@ def _fill_create(verbs: Verbs) -> None:
             default=[],
             help=f"a setting of {owner}; repeatable",
         )
+    add_yes(create)
 
 
 def _add_retry_flags(create: CommandParser) -> None:
@@ -319,7 +321,7 @@ def _fill_bind(verbs: Verbs) -> None:
         parser.add_argument(
             "--dry-run",
             action="store_true",
-            help="change nothing, but count the messages that would stop or start matching the queue's bindings",
+            help="change nothing, but check the change and count the earlier messages that the queue would gain",
         )
         add_yes(parser)
 
@@ -388,7 +390,8 @@ async def _create(options: argparse.Namespace) -> int:
         old_topics = {topic.name async for topic in admin.list_topics()} if has_topic_options else set()
 
         async def create(name: str) -> str:
-            existed = bool(options.topic) and await _exists(admin, name)
+            if options.topic and is_shown(options):
+                await _confirm_further_topic(admin, name, options)
             queue = await admin.create_queue(
                 name,
                 topic=options.topic or "",
@@ -411,7 +414,7 @@ async def _create(options: argparse.Namespace) -> int:
             if (options.backoff is None) != (options.backoff_max is None):
                 await _tell_of_backoff(admin, name)
             await _tell_of_partitions(admin, name, options)
-            if not queue.created and (options.start or has_topic_options):
+            if not (queue.created or queue.topic_added) and (options.start or has_topic_options):
                 unused = "--from-start, --from-end, -p, -r and --topic-config"
                 complain(printable(f"{name} exists, so {unused} change neither it nor its topic"))
             elif queue.topic in old_topics:
@@ -423,21 +426,19 @@ async def _create(options: argparse.Namespace) -> int:
                     f"{name}: exists (an SQS queue, whose attributes SetQueueAttributes changes)"
                 )
             letters = f"in {queue.dead_letter_topic}" if queue.dead_letter_topic else "are dropped"
-            done = "created" if queue.created and not existed else "updated"
-            topic = "added topic" if queue.created and existed else "topic"
+            done = "created" if queue.created else "updated"
+            topic = "added topic" if queue.topic_added else "topic"
             return printable(f"{name}: {done} ({topic} {queue.topic}, dead letters {letters})")
 
         return await each(options.queues, create)
 
 
 def _tell_of_messages(name: str, queue: CreatedQueue, options: argparse.Namespace) -> None:
-    """Warn of the messages that a creation has dropped, added or skipped."""
+    """Warn of the messages that a creation has added or skipped."""
     from odradek.client.queue_descriptions import skipped_text
 
-    if options.bind and not queue.created and queue.dropped != 0:
-        complain(printable(f"{name}: the new bindings drop {_messages(queue.dropped, 'waiting')}"))
     if queue.added:
-        complain(printable(f"{name}: the new bindings add {_messages(queue.added, 'earlier')}"))
+        complain(printable(f"{name}: the new bindings add {_earlier(queue.added)}"))
     if queue.skipped:
         complain(printable(skipped_text(name, queue)))
     if queue.included and not options.start:
@@ -457,14 +458,17 @@ async def _is_of_sqs(admin: Admin, name: str) -> bool:
     return True
 
 
-async def _exists(admin: Admin, name: str) -> bool:
-    """Return whether a queue is known to exist. `CreatedQueue.created` is also true for a topic that was added."""
+async def _confirm_further_topic(admin: Admin, name: str, options: argparse.Namespace) -> None:
+    """Ask before an existing queue gets a further topic, because its creator may have meant a new queue."""
     from odradek.client.errors import OdradekError
 
     try:
-        return (await admin.get_group(name)).type == "share"
-    except OdradekError:
-        return False
+        topics = list((await admin.describe_queue(name)).topics)
+    except OdradekError:  # the creation reports any error but a missing queue
+        return
+    if topics and options.topic not in topics:
+        row = {"queue": name, "reads": " ".join(topics), "further topic": options.topic}
+        confirm(options, Table([row], tuple(row)), "The queue exists. Let it read this topic too?")
 
 
 async def _bind(options: argparse.Namespace) -> int:
@@ -472,24 +476,20 @@ async def _bind(options: argparse.Namespace) -> int:
         change = {name: getattr(options, name) for name in ("add", "remove", "replace", "topic")}
         if is_shown(options) and not options.dry_run:
             plan = await admin.bind_queue(options.queue, validate_only=True, **change)
-            row = {"queue": options.queue, "dropped": plan.dropped, "added": plan.added}
-            rows = [] if plan.dropped == plan.added == 0 else [row]
-            confirm(options, Table(rows, tuple(row)), "Drop and add these messages?")
+            row = {"queue": options.queue, "added": plan.added}
+            rows = [] if plan.added == 0 else [row]
+            confirm(options, Table(rows, tuple(row)), "Add these earlier messages to the queue?")
         bound = await admin.bind_queue(options.queue, validate_only=options.dry_run, **change)
-    binds, drops, adds = (
-        ("would be bound", "would drop", "add") if options.dry_run else ("bound", "drops", "adds")
-    )
-    effect = f"{drops} {_messages(bound.dropped, 'waiting')}"
-    if options.add:
-        effect += f" and {adds} {_messages(bound.added, 'earlier')}"
-    say(printable(f"{options.queue}: {binds} to {shlex.join(bound.bindings)}, which {effect}"))
+    binds, adds = ("would be bound", "would add") if options.dry_run else ("bound", "adds")
+    effect = f", which {adds} {_earlier(bound.added)}" if options.add else ""
+    say(printable(f"{options.queue}: {binds} to {shlex.join(bound.bindings)}{effect}"))
     for pattern in bound.missing:
         complain(printable(f"queue {options.queue} has no binding {shlex.quote(pattern)}"))
     return exits.NOT_FOUND if bound.missing else exits.OK
 
 
-def _messages(count: int | None, kind: str) -> str:
-    return f"an unknown number of {kind} messages" if count is None else counted(count, f"{kind} message")
+def _earlier(count: int | None) -> str:
+    return "an unknown number of earlier messages" if count is None else counted(count, "earlier message")
 
 
 async def _tell_of_backoff(admin: Admin, name: str) -> None:

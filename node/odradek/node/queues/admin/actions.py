@@ -9,7 +9,7 @@ from odradek.node.queues.admin.cancelling import cancel
 from odradek.node.queues.admin.counting import describe
 from odradek.node.queues.admin.peeking import Peek
 from odradek.node.queues.admin.purging import purge
-from odradek.node.queues.admin.reading import current_view
+from odradek.node.queues.admin.reading import current_view, require_whole_log
 from odradek.node.queues.admin.redrive import Redrive, drop_deleted_dead_letters, remove_dead_letter
 from odradek.node.queues.dead_letters.stuck import redrive_stuck, remove_stuck
 from odradek.node.queues.leader import locks
@@ -17,8 +17,7 @@ from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.queue import ShareQueue
-from odradek.node.queues.state.settings import share_settings
-from odradek.node.queues.state.unbinding import count_changes, drop_unbound
+from odradek.node.queues.state.unbinding import count_changes
 from odradek.proto.discards import DiscardReason
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
@@ -76,10 +75,11 @@ async def _carry_out(
             response.counts = await describe(share, queue, for_consumer=request.is_use)
         case ShareAction.COUNT_UNBOUND:
             view = await slices.run(current_view(share, queue))
+            require_whole_log(share, queue, view)
             bindings = Bindings(map(str.encode, request.patterns))
             response.unbound, response.added = await slices.run(count_changes(queue, view, bindings))
         case ShareAction.DROP_UNBOUND:
-            await _drop_unbound(share, queue)
+            pass
         case ShareAction.COUNT_REFUSED:
             queue.count_discarded(DiscardReason.REFUSED, request.refused)
         case ShareAction.CANCEL_ONE:
@@ -90,14 +90,6 @@ async def _carry_out(
             async with share.dead_letters.lock:
                 return await _with_dead_letters(share, queue, request)
     return response
-
-
-async def _drop_unbound(share: SharePartition, queue: ShareQueue) -> None:
-    ports = share.ports
-    if await ports.router.catch_up():  # with the new bindings
-        share.configure(share_settings(ports.config(), ports.image(), share.group_id))
-        view = await slices.run(current_view(share, queue))
-        await slices.run(drop_unbound(queue, view))
 
 
 async def _with_dead_letters(

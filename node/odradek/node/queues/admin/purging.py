@@ -5,13 +5,12 @@ from __future__ import annotations
 from typing import Final
 
 from odradek.common.slices import Steps
-from odradek.node.queues.admin.reading import count_untaken, current_view, log_problem
+from odradek.node.queues.admin.reading import count_untaken, current_view, require_whole_log
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.state import purges
-from odradek.node.queues.state.acknowledgements import ShareError, invalid
+from odradek.node.queues.state.acknowledgements import invalid
 from odradek.node.queues.state.open_records import ARCHIVING, BACKING_OFF, READY, REDRIVEN
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
-from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ShareRecordState
 
 _OPEN_STATES: Final[dict[int, tuple[int, ...]]] = {
@@ -44,14 +43,8 @@ def purge(share: SharePartition, queue: ShareQueue, states: list[int]) -> Steps[
 
 def _purge_untaken(share: SharePartition, queue: ShareQueue, view: LogMoment) -> Steps[int]:
     """Finish the untaken messages, and return how many they were. A new leader must know its whole log first."""
-    index_error = share.log.index_error
-    if index_error not in (ErrorCode.NONE, ErrorCode.CORRUPT_MESSAGE):
-        raise ShareError(index_error, log_problem(share, queue))
+    require_whole_log(share, queue, view)
     taken_end = queue.taken_end
-    replica = share.partition.replica
-    inherited = 0 if index_error else replica.epoch_start_offset  # an index never passes a damaged batch
-    if replica.is_catching_up or view.end_offset < max(taken_end, inherited):
-        raise ShareError(ErrorCode.LEADER_NOT_AVAILABLE, "The new leader is catching up.")
     decided = share.sweeper.decided_end(queue, view)
     backlog = yield from count_untaken(share, queue, view)
     yield from purges.purge_untaken(queue, view, max(taken_end, decided), backlog)

@@ -45,6 +45,17 @@ def current_view(share: SharePartition, queue: ShareQueue) -> Steps[LogMoment]:
     raise ShareError(ErrorCode.NOT_LEADER_OR_FOLLOWER)
 
 
+def require_whole_log(share: SharePartition, queue: ShareQueue, view: LogMoment) -> None:
+    """Raise ShareError if a view may lack confirmed messages, as on a new leader."""
+    index_error = share.log.index_error
+    if index_error not in (ErrorCode.NONE, ErrorCode.CORRUPT_MESSAGE):
+        raise ShareError(index_error, log_problem(share, queue))
+    replica = share.partition.replica
+    inherited = 0 if index_error else replica.epoch_start_offset  # an index never passes a damaged batch
+    if replica.is_catching_up or view.end_offset < max(queue.taken_end, inherited):
+        raise ShareError(ErrorCode.LEADER_NOT_AVAILABLE, "The new leader is catching up.")
+
+
 def end_due_backoffs(queue: ShareQueue, now_ms: int) -> bool:
     """End some back-offs whose time has come, and return whether more are left."""
     if queue.settings.passes_failing:  # only a fetch ends those

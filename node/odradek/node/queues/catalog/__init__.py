@@ -16,7 +16,7 @@ A *native* queue is a share group that reads queue topics.
 * `creation` makes one: `configs` sets its configs, `topics` provides its topics, and `start` chooses its first offsets.
 * `bindings` changes which messages it gets, `deletion` deletes it, and `lookup` finds its topics and settings.
 * `ordered_topics` finds the topics that must not get further partitions.
-* `mistaken_names` warns of a topic whose publishers probably mean a queue.
+* `mistaken_names` refuses a topic whose publishers would mean a queue.
 
 For both, `leader_counts` asks the leaders for the counts that gRPC and the metrics show.
 """

@@ -1,4 +1,4 @@
-"""Changes the bindings of a queue, and asks the leaders how many waiting messages that drops and adds.
+"""Changes the bindings of a queue, and refuses new ones that would drop its waiting messages.
 
 The controller adds and removes single patterns, so that concurrent calls do not undo each other.
 """
@@ -6,15 +6,17 @@ The controller adds and removes single patterns, so that concurrent calls do not
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from typing import Final
 
 from odradek.node.calls.call import CallError, ClientCall, check
-from odradek.node.controller.configs.configs import ConfigOperation
+from odradek.node.config.group_configs import group_configs
+from odradek.node.controller.configs.configs import ConfigAlteration, ConfigOperation, changed
 from odradek.node.metadata import guards
 from odradek.node.metadata.image import ResourceType
 from odradek.node.queues.catalog import lookup
-from odradek.node.queues.catalog.spec import BindingChange, BindingEffect, ChangedBindings
+from odradek.node.queues.catalog.spec import BindingChange, ChangedBindings
 from odradek.node.requests.api import Operation
 from odradek.proto.kafka.config_types import split_list
 from odradek.proto.kafka.errors import ErrorCode
@@ -25,6 +27,7 @@ from odradek.proto.kafka.messages.between_nodes import (
 )
 from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
 from odradek.proto.queue_configs import BINDINGS
+from odradek.proto.routes import Bindings, parse_bindings
 
 _REQUESTS_AT_ONCE: Final = 16
 _LEADERS_S: Final = 5.0
@@ -45,13 +48,12 @@ async def bind_queue(call: ClientCall, change: BindingChange) -> ChangedBindings
         message = f"queue '{name}' {state} every message: bind another pattern first, or '#'"
         raise CallError(ErrorCode.INVALID_REQUEST, message)
     await _alter(call, name, topic, ConfigOperation.SET, entries_of(topic, patterns), validate_only=True)
-    effect = await count_changes(call, name, topic, patterns)
+    gained = await count_added(call, name, topic, patterns)
     if not change.validate_only:
         operation = ConfigOperation.SET if change.replace else ConfigOperation.APPEND
         await _alter(call, name, topic, operation, entries_of(topic, sorted(added - removed)))
         await _alter(call, name, topic, ConfigOperation.SUBTRACT, _stored_entries(call, name, topic, removed))
-        await drop_taken(call, name, topic)
-    return ChangedBindings(topic, patterns, effect, missing=sorted(removed - old))
+    return ChangedBindings(topic, patterns, gained, missing=sorted(removed - old))
 
 
 async def _bound_topic(call: ClientCall, change: BindingChange) -> str:
@@ -89,23 +91,68 @@ def entries_of(topic: str, patterns: Iterable[str]) -> str:
     return ",".join(f"{topic}:{pattern}" for pattern in patterns)
 
 
-async def count_changes(call: ClientCall, name: str, topic: str, patterns: list[str]) -> BindingEffect:
-    """Return how many waiting messages these bindings would drop and add, if all leaders respond."""
-    responses = await _ask_leaders(call, name, topic, ShareAction.COUNT_UNBOUND, patterns)
-    if any(one.unbound < 0 for one in responses):
-        return BindingEffect(None, None)
-    return BindingEffect(sum(one.unbound for one in responses), sum(one.added for one in responses))
+async def count_added(call: ClientCall, name: str, topic: str, patterns: list[str]) -> int | None:
+    """Return how many earlier messages a queue would gain with these bindings, if all leaders respond."""
+    responses = await _ask_leaders(call, name, topic, patterns)
+    return None if any(one.unbound < 0 for one in responses) else sum(one.added for one in responses)
 
 
-async def drop_taken(call: ClientCall, name: str, topic: str) -> None:
-    """Apply changed bindings to the open records. A leader that does not respond still delivers them."""
-    await _ask_leaders(call, name, topic, ShareAction.DROP_UNBOUND, [])
+async def require_no_loss(call: ClientCall, asked: ConfigAlteration, *, replaces: bool) -> None:
+    """Refuse a change of a group's configs after which its bindings would not match a waiting message.
+
+    Every change of bindings passes here, on the controller. A message that is published after the count is concurrent
+    with the change, so the new bindings may decide about it. Raises CallError."""
+    name = asked.resource_name
+    image = call.ports.image()
+    before = image.config(ResourceType.GROUP, name)
+    changes = [change for change in asked.changes if change.name == BINDINGS]
+    after = changed({} if replaces else before, changes, lambda config: group_configs()[config].definition)
+    narrowed = _narrowed(_bindings_in(before), _bindings_in(after or {}))
+    # A declared queue takes no bindings at all, and a restore brings a queue's progress after its configs.
+    topics = {one for one in narrowed if image.topic(one) and not image.is_being_restored(one)}
+    if not topics or image.declared_queue_of(name):
+        return
+    for topic in sorted(topics.intersection(await lookup.stored_topics(call, name))):
+        patterns = sorted(map(bytes.decode, narrowed[topic].patterns))
+        await _require_none_unbound(call, name, topic, patterns)
+
+
+def _bindings_in(configs: Mapping[str, str]) -> Mapping[str, Bindings]:
+    with suppress(ValueError):  # the controller refuses such a value
+        return parse_bindings(split_list(configs.get(BINDINGS, "")))
+    return {}
+
+
+def _narrowed(before: Mapping[str, Bindings], after: Mapping[str, Bindings]) -> dict[str, Bindings]:
+    """Return the new bindings of each topic that loses a pattern or gets its first, and so may match less."""
+    return {
+        topic: bindings
+        for topic, bindings in after.items()
+        if topic not in before or not before[topic].patterns <= bindings.patterns
+    }
+
+
+async def _require_none_unbound(call: ClientCall, name: str, topic: str, patterns: list[str]) -> None:
+    counts = [one.unbound for one in await _ask_leaders(call, name, topic, patterns)]
+    if silent := [index for index, count in enumerate(counts) if count < 0]:
+        message = (
+            f"the new bindings of queue '{name}' might drop waiting messages, which {topic}-{silent[0]} cannot"
+            " count now: repeat the change when that partition has a working leader"
+        )
+        raise CallError(ErrorCode.POLICY_VIOLATION, message)
+    if count := sum(counts):
+        message = (
+            f"the new bindings of queue '{name}' would drop {count} waiting message{'s' * (count > 1)} of topic"
+            f" '{topic}': keep the old patterns too ('#' if it has none) until its workers have finished them,"
+            " or run `odradek queue purge` first"
+        )
+        raise CallError(ErrorCode.POLICY_VIOLATION, message)
 
 
 async def _ask_leaders(
-    call: ClientCall, name: str, topic: str, action: ShareAction, patterns: list[str]
+    call: ClientCall, name: str, topic: str, patterns: list[str]
 ) -> list[ManageSharePartitionResponse]:
-    """Return the response of each partition's leader. One that was not asked in time has the default response."""
+    """Return each partition's count for these bindings. One that was not asked in time has the default response."""
     if (found := call.ports.image().topic(topic)) is None:
         return []
     router = call.ports.router
@@ -120,7 +167,7 @@ async def _ask_leaders(
                 topic=topic,
                 topic_id=found.topic_id,
                 partition=index,
-                action=action,
+                action=ShareAction.COUNT_UNBOUND,
                 patterns=patterns,
             )
             responses[index] = await router.send(router.own, asked, deadline_s)

@@ -18,10 +18,10 @@ from odradek.node.metadata import guards
 from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.topic_names import INTERNAL_TOPIC_IDS
-from odradek.node.queues.catalog import bindings, lookup, topics
+from odradek.node.queues.catalog import bindings, lookup, mistaken_names, topics
 from odradek.node.queues.catalog.configs import change_configs
 from odradek.node.queues.catalog.deletion import finish_deletion
-from odradek.node.queues.catalog.spec import BindingEffect, QueueCreation, QueueSpec
+from odradek.node.queues.catalog.spec import QueueCreation, QueueSpec
 from odradek.node.queues.catalog.start import find_start
 from odradek.node.queues.dead_letters.topic_names import default_dead_letter_topic
 from odradek.node.queues.limits import permissions
@@ -71,6 +71,7 @@ async def create_queue(call: ClientCall, spec: QueueSpec, *, validate_only: bool
     await call.ports.router.catch_up()
     topic = _choose_topic(call, spec, had, is_new=is_new)
     if is_new:
+        mistaken_names.require_no_namesake(call, spec.name, topic)
         await _free_name(call, spec.name, validate_only=validate_only)
     configs = _plan_configs(call, spec, topic, is_new=is_new)
     start = None
@@ -81,12 +82,15 @@ async def create_queue(call: ClientCall, spec: QueueSpec, *, validate_only: bool
     limited = _plan_limit(call, spec, configs, had, topic)
     await _apply(call, spec, configs, source, validate_only=True)
     if validate_only:
-        return QueueCreation(topic, configs.dead_letter_topic, BindingEffect(None, None))
-    effect = await _apply_and_count(call, spec, configs, source, has_topic=topic in had)
-    created = QueueCreation(topic, configs.dead_letter_topic, effect)
+        return QueueCreation(topic, configs.dead_letter_topic)
+    added = await _count_added(call, spec, configs, topic) if spec.bindings and topic in had else None
+    await _apply(call, spec, configs, source, validate_only=False)
+    created = QueueCreation(topic, configs.dead_letter_topic, added)
     if start is not None:
         await _set_offsets(call, spec.name, topic, start.offsets, is_new=is_new)
-        created = created._replace(is_created=True, skipped=start.skipped, included=start.included)
+        created = created._replace(
+            is_created=is_new, is_topic_added=not is_new, skipped=start.skipped, included=start.included
+        )
     # Only now, because a publisher makes the leader load a limited queue, which would then choose its own start.
     await permissions.add_topics(call, spec.name, limited)
     return created
@@ -238,22 +242,11 @@ async def _topic_spec(call: ClientCall, spec: QueueSpec, topic: str, group: _Gro
 # -- the changes
 
 
-async def _apply_and_count(
-    call: ClientCall, spec: QueueSpec, configs: _GroupConfigs, source: TopicSpec, *, has_topic: bool
-) -> BindingEffect:
-    """Make the changes, and return what their bindings do to the messages that wait."""
-    if not (has_topic and spec.bindings):
-        effect = BindingEffect(None, None)
-    elif BINDINGS not in configs.named:
-        effect = BindingEffect(0, 0)
-    else:
-        effect = await bindings.count_changes(
-            call, spec.name, source.name, bindings.patterns_in(spec.bindings)
-        )
-    await _apply(call, spec, configs, source, validate_only=False)
-    if has_topic and spec.bindings and BINDINGS in configs.named:
-        await bindings.drop_taken(call, spec.name, source.name)
-    return effect
+async def _count_added(call: ClientCall, spec: QueueSpec, configs: _GroupConfigs, topic: str) -> int | None:
+    """Return how many earlier messages of a topic that the queue reads it gains by the call's bindings."""
+    if BINDINGS not in configs.named:
+        return 0
+    return await bindings.count_added(call, spec.name, topic, bindings.patterns_in(spec.bindings))
 
 
 async def _apply(

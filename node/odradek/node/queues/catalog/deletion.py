@@ -21,7 +21,7 @@ from odradek.proto.queue_configs import DELETING
 
 
 async def delete_queue(call: ClientCall, name: str) -> None:
-    """Serve DeleteGroup for a share group that the client may delete. Raises CallError."""
+    """Delete a queue or another share group, which the client may delete. Raises CallError."""
     (group,) = (await call.send_as_node(ShareGroupDescribeRequest(group_ids=[name]))).groups
     if group.members:
         check(ErrorCode.NON_EMPTY_GROUP, group_id=name)

@@ -36,6 +36,17 @@ async def offsets_by_topic(
     return sorted(group.topics, key=lambda topic: topic.topic_name)
 
 
+async def stored_topics(call: ClientCall, name: str) -> list[str]:
+    """Return the topics in which a share group has a state. There are none if the group does not exist."""
+    try:
+        found = await offsets_by_topic(call, name, as_node=True, include_counts=True, only_stored=True)
+    except CallError as refusal:
+        if refusal.error is not ErrorCode.GROUP_ID_NOT_FOUND:
+            raise
+        return []
+    return [one.topic_name for one in found]
+
+
 def settings_of(call: ClientCall, name: str) -> ShareSettings:
     return share_settings(call.ports.config(), call.ports.image(), name)
 

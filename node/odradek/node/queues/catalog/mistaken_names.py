@@ -1,51 +1,72 @@
-"""Warns of a topic that has the name of a queue which reads other topics. Its publishers probably mean the queue.
+"""Keeps a message that is published to a queue's name from being confirmed into a topic that the queue does not read.
 
-It is only a warning, because an application may use the one name for two things.
+Neither such a topic nor such a queue can be created. Both may exist all the same, as after a restore. Then gRPC refuses
+the topic's publishers, while Kafka's Produce treats it as any topic.
 """
 
 from __future__ import annotations
 
-import asyncio
-import logging
-from collections.abc import Collection
-from contextlib import suppress
 from typing import Final
 
 from odradek.node.calls.call import CallError, CallPorts, ClientCall
-from odradek.node.groups.share.state import ShareStates
+from odradek.node.metadata import guards
+from odradek.node.metadata.awaited_topics import awaited_by
 from odradek.node.metadata.image import ResourceType
-from odradek.node.queues.catalog.lookup import offsets_by_topic
+from odradek.node.queues.catalog.lookup import stored_topics
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.aws.names import TOPIC_PREFIX, queue_key, topic_key
-from odradek.proto.queue_configs import is_queue
+from odradek.proto.kafka.errors import ErrorCode
 
-_LOOK_UP_S: Final = 1.0
-"""The longest that a publisher waits for the queue's coordinator, only to be warned."""
+_LOOK_UP_S: Final = 2.0
+"""The longest wait for the queue's coordinator, because the same request may be about other topics too."""
 _NAMED_TOPICS_MAX: Final = 5
 
-log = logging.getLogger(__name__)
+
+def require_no_namesake(call: ClientCall, queue: str, topic: str) -> None:
+    """Refuse a new queue on `topic` if another topic has its name. Raises CallError."""
+    if topic != queue and call.ports.image().topic(queue) is not None:
+        message = (
+            f"there is a topic '{queue}', whose messages would not reach a queue of that name on topic '{topic}':"
+            " give the queue another name, or delete that topic"
+        )
+        raise CallError(ErrorCode.POLICY_VIOLATION, message, field="queue")
 
 
 def may_be_mistaken(ports: CallPorts, name: str) -> bool:
     """Whether a queue has this name, while the topic of this name is missing or is no queue's."""
-    return (
-        is_queue(ports.image().config(ResourceType.GROUP, name)) and not ports.log_config(name).queue_enable
-    )
+    own = ports.image().config(ResourceType.GROUP, name)
+    return guards.is_kept_queue(own) and not ports.log_config(name).queue_enable
+
+
+async def refusal_of_topic(call: ClientCall, name: str) -> CallError | None:
+    """Return why a client may neither create the topic `name` nor publish to it, or None."""
+    ports = call.ports
+    if not may_be_mistaken(ports, name):
+        return None
+    knows_queue = ports.access.allows(call.context, Operation.DESCRIBE, Resource.GROUP, name)
+    if not knows_queue and ports.image().topic(name) is not None:
+        return None  # otherwise the owner of a group could stop the publishers of another team's topic
+    try:
+        topics = await stored_topics(ClientCall(ports, call.context, call.now_s() + _LOOK_UP_S), name)
+    except CallError:
+        message = f"'{name}' is a queue, and its coordinator does not say which topics it reads"
+        return CallError(ErrorCode.LEADER_NOT_AVAILABLE, message, topic=name)
+    topics += awaited_by(ports.image(), name)
+    if not topics or name in topics:
+        return None
+    visible = [
+        topic
+        for topic in sorted(set(topics))
+        if knows_queue and ports.access.allows(call.context, Operation.DESCRIBE, Resource.TOPIC, topic)
+    ]
+    target = " or ".join(f"topic '{topic}'" for topic in visible[:_NAMED_TOPICS_MAX]) or "its topic"
+    message = f"'{name}' is a queue that reads no topic of that name: to reach it, publish to {target}"
+    return CallError(ErrorCode.INVALID_TOPIC_EXCEPTION, message, topic=name)
 
 
 async def warning_for_publisher(call: ClientCall, name: str) -> str:
-    """Return the warning for a client that publishes to the topic `name`, or "".
-
-    It names only what the client may describe."""
-    if not may_be_mistaken(call.ports, name):
-        return ""
-    if not call.ports.access.allows(call.context, Operation.DESCRIBE, Resource.GROUP, name):
-        return ""
-    with suppress(CallError, TimeoutError):
-        async with asyncio.timeout(_LOOK_UP_S):
-            topics = await offsets_by_topic(call, name, as_node=False, only_stored=True)
-        return _warning(name, [topic.topic_name for topic in topics])
-    return ""
+    refusal = await refusal_of_topic(call, name)
+    return "" if refusal is None else refusal.message or ""
 
 
 def aws_namesake(call: ClientCall, name: str) -> str:
@@ -61,19 +82,3 @@ def aws_namesake(call: ClientCall, name: str) -> str:
     if bare in image.sns_topics and may_see(topic_key(bare)):
         return f"'{bare}' is an SNS topic, which only SNS clients reach (see `odradek queue sns-topics`)"
     return ""
-
-
-def log_if_mistaken(ports: CallPorts, name: str) -> None:
-    """Log the warning for a new topic, since Kafka's protocol cannot carry one. Only a controller may call this."""
-    if may_be_mistaken(ports, name):
-        topic_ids = ports.coordinators.shard(name).machine(ShareStates).groups.get(name, {})
-        topics = filter(None, map(ports.image().topics_by_id.get, topic_ids))
-        if warning := _warning(name, [topic.name for topic in topics]):
-            log.warning("topic %s was created, but %s", name, warning)
-
-
-def _warning(name: str, topics: Collection[str]) -> str:
-    if not topics or name in topics:
-        return ""
-    listed = " or ".join(sorted(topics)[:_NAMED_TOPICS_MAX])
-    return f"queue {name} does not read topic {name}: to reach the queue, publish to topic {listed}"

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from odradek.common.slices import Steps, run
-from odradek.node.calls.call import ClientCall, check
+from odradek.node.calls.call import CallError, ClientCall, check
 from odradek.node.queues.catalog import bindings, creation, deletion, lookup
 from odradek.node.queues.catalog.spec import (
     BindingChange,
@@ -16,6 +16,7 @@ from odradek.node.queues.catalog.spec import (
     RedriveCounts,
 )
 from odradek.node.requests.api import Operation
+from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
     ManageSharePartitionResponse,
@@ -25,6 +26,11 @@ from odradek.proto.kafka.messages.share import DescribeShareGroupOffsetsResponse
 
 _REQUEST_LIMIT_MAX: Final = (1 << 31) - 1
 """The largest limit that a request to a leader can name."""
+_WITHOUT_LEADER: Final = (
+    ErrorCode.LEADER_NOT_AVAILABLE,
+    ErrorCode.NOT_LEADER_OR_FOLLOWER,
+    ErrorCode.REQUEST_TIMED_OUT,
+)
 
 
 class NativeCatalog:
@@ -67,12 +73,23 @@ class NativeCatalog:
         return response
 
     async def purge(self, partitions: Sequence[ManageSharePartitionRequest], states: list[int]) -> int:
-        """Remove the messages that are in these states, and return their number."""
+        """Remove the messages that are in these states, and return their number.
+
+        Every leader must respond before the first message goes. The error of a later failure says what is gone."""
         purged = 0
+        for asked in partitions if len(partitions) > 1 else ():
+            asked.action = ShareAction.DESCRIBE
+            if (error := ErrorCode((await self._call.send_as_node(asked)).error_code)) in _WITHOUT_LEADER:
+                raise _purge_failure(asked, CallError(error), "nothing was dropped")
         for asked in partitions:
             asked.action = ShareAction.PURGE
             asked.states = states
-            purged += (await self.manage(asked)).changed
+            try:
+                purged += (await self.manage(asked)).changed
+            except CallError as failure:
+                # The leader may have acted, and only its response be lost.
+                done = f"the purge has dropped {purged} from other partitions, and may have dropped some from this one"
+                raise _purge_failure(asked, failure, done) from None
         return purged
 
     async def redrive(
@@ -101,6 +118,16 @@ class NativeCatalog:
             missing += done.gone
             remaining += done.remaining
         return RedriveCounts(redriven, missing, remaining)
+
+
+def _purge_failure(asked: ManageSharePartitionRequest, failure: CallError, done: str) -> CallError:
+    state = f"cannot be purged ({failure.message or failure.error.name})"
+    if failure.error in _WITHOUT_LEADER:
+        state = "has no leader"
+    message = f"partition {asked.partition} of topic '{asked.topic}' {state}: {done}"
+    return CallError(
+        failure.error, message, queue=asked.group_id, topic=asked.topic, partition=str(asked.partition)
+    )
 
 
 def _requests(

@@ -44,21 +44,16 @@ class QueueSpec(NamedTuple):
     max_bytes: int | None
 
 
-class BindingEffect(NamedTuple):
-    """How many waiting messages a change of bindings drops and adds. Both are None if that is not known."""
-
-    dropped: int | None
-    added: int | None
-
-
 class QueueCreation(NamedTuple):
     """What `creation` has done."""
 
     topic: str
     dead_letter_topic: str
-    effect: BindingEffect
+    added: int | None = None
+    """How many earlier messages an existing queue gains by its new bindings, or None if that is not known."""
     is_created: bool = False
-    """Whether the queue has begun to read the topic."""
+    is_topic_added: bool = False
+    """Whether an existing queue has begun to read the topic."""
     skipped: int = 0
     """How many offsets the topic has before the queue's start."""
     included: int = 0
@@ -81,7 +76,8 @@ class ChangedBindings(NamedTuple):
 
     topic: str
     patterns: list[str]
-    effect: BindingEffect
+    added: int | None
+    """How many earlier messages the queue gains, or None if that is not known."""
     missing: list[str]
     """The patterns to remove that the queue did not have."""
 

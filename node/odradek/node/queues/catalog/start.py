@@ -3,13 +3,15 @@
 1. Where the client says.
 2. Where the deleted queue of that name ended, or at the start of a topic of the queue that was created again.
 3. By the group's own `share.auto.offset.reset`, if this is the queue's first topic.
-4. In a topic that has the queue's name, after what other groups have read. At the end of any other.
+4. At the start of a topic that has the queue's name, and at the end of any other. If others have read from the former,
+   only the client knows whether their messages are done, so it must say.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from math import inf
+from operator import gt
 from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps, run
@@ -70,7 +72,9 @@ async def find_start(call: ClientCall, spec: QueueSpec, topic: str, *, is_first:
     if ended:
         choice = _Choice(StartEdge.EARLIEST, dict(enumerate(ended[: len(latest)])))
     elif (choice := _asked_choice(call, spec, topic, is_first=is_first)) is None:
-        choice = await _choice_in_own_topic(call, found, is_empty=earliest == latest)
+        if earliest != latest:
+            await _require_unread(call, found, earliest)
+        choice = _Choice(StartEdge.EARLIEST)
     offsets = list(earliest if choice.edge is StartEdge.EARLIEST else latest)
     for index, offset in choice.offsets.items():
         offsets[index] = max(min(offset, latest[index]), earliest[index])
@@ -95,13 +99,16 @@ def _asked_choice(call: ClientCall, spec: QueueSpec, topic: str, *, is_first: bo
     return _Choice(StartEdge.EARLIEST if reset == "earliest" else StartEdge.LATEST, spec.start_offsets)
 
 
-async def _choice_in_own_topic(call: ClientCall, topic: TopicImage, *, is_empty: bool) -> _Choice:
+async def _require_unread(call: ClientCall, topic: TopicImage, earliest: list[int]) -> None:
+    """Refuse to choose the start in the queue's own topic if some of its messages may be handled already."""
     own = call.ports.image().config(ResourceType.GROUP, topic.name)
-    if not is_queue(own) and _had_queue(call, topic.name):
-        return _Choice(StartEdge.LATEST, is_stored=True)
-    if is_empty:
-        return _Choice(StartEdge.EARLIEST)
-    return _Choice(StartEdge.EARLIEST, dict(enumerate(await _read_by_others(call, topic))))
+    had_queue = not is_queue(own) and _had_queue(call, topic.name)
+    if had_queue or any(map(gt, await _read_by_others(call, topic), earliest)):
+        message = (
+            f"topic '{topic.name}' has messages that another group or queue has read: create the queue with"
+            " --from-start to get them too, or with --from-end to get only later ones (`start` in the API)"
+        )
+        raise CallError(ErrorCode.POLICY_VIOLATION, message, field="start")
 
 
 def _had_queue(call: ClientCall, name: str) -> bool:

@@ -1,7 +1,6 @@
-"""Counts and drops the waiting records of a share partition that new bindings do not match.
+"""Counts the waiting records of a share partition that new bindings do not match.
 
-Cursors pass such records by themselves. But a leader takes records ahead of its workers, and these are dropped here. A
-record that was delivered or redriven stays, whatever the bindings.
+A record that was delivered or redriven stays whatever the bindings, and so does not count.
 """
 
 from __future__ import annotations
@@ -49,17 +48,6 @@ def _untaken_changes(
         backlog = yield from index.backlog(selection._replace(bindings=matching), log.end_offset, log.wall_ms)
         counts[matching] = backlog.ready + backlog.delayed
     return counts[either] - counts[bindings], counts[either] - counts[own]
-
-
-def drop_unbound(queue: ShareQueue, log: LogMoment) -> Steps[None]:
-    """Finish the records that were taken ahead, and that the queue's bindings do not match. Raises DiskError."""
-    if (bindings := queue.settings.bindings.get(queue.topic)) is None:
-        return
-    unmatched = yield from _taken_ahead(queue, log, bindings)
-    for offset in unmatched:
-        if any(map(_is_undelivered, queue.open.overlapping(offset, offset + 1))):
-            queue.discard_between(offset, offset + 1, DiscardReason.UNBOUND)
-        yield
 
 
 def _is_undelivered(span: Span) -> bool:

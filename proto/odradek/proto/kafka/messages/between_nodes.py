@@ -382,7 +382,7 @@ class ShareAction(IntEnum):
     COUNT_UNBOUND = 4
     """Says how many waiting records the group would drop (`unbound`) and gain (`added`) if bound to `patterns`."""
     DROP_UNBOUND = 5
-    """Finishes the open records that were never delivered, and that the group's bindings do not match."""
+    """Does nothing. A node of 0.6.0 sends it after a change of bindings."""
     CANCEL_ONE = 6
     REDRIVE_ONE = 7
     DROP_ONE = 8

@@ -140,18 +140,32 @@ def test_a_long_backoff_raises_the_longest_one(odradek, described):
 
 
 @pytest.mark.ci
-def test_a_change_of_bindings_says_what_it_drops_and_adds(odradek, server, described):
+def test_a_change_of_bindings_drops_nothing_and_says_what_it_adds(odradek, server, described):
     odradek("queue", "create", "routed", "--bind", "a")
-    assert "bound to a b c, which drops 0 waiting" in odradek("queue", "bind", "routed", "b", "c").out
+    assert "bound to a b c, which adds 0 earlier" in odradek("queue", "bind", "routed", "b", "c").out
     publish(server, "routed", b"1", b"2", route="b")
-    assert "to a c, which would drop 2 waiting" in odradek("queue", "unbind", "routed", "b", "--dry-run").out
-    assert "drop 2 waiting" in odradek("queue", "create", "routed", "--bind", "a").err
+    for words in (
+        ("queue", "unbind", "routed", "b", "--dry-run"),
+        ("queue", "create", "routed", "--bind", "a"),
+        ("config", "set", "group:routed", "odradek.share.bindings=routed:a"),
+    ):
+        refused = odradek(*words)
+        assert refused.code == exits.FAILED and "would drop 2 waiting" in refused.err
+    odradek("queue", "purge", "routed")
+    assert odradek("queue", "create", "routed", "--bind", "a").code == exits.OK
+    publish(server, "routed", b"3", b"4", route="b")
     assert "every message" in odradek("queue", "unbind", "routed", "a", "--yes").err
     assert described("routed")["ready"] == 0
-    assert "and add 2 earlier messages" in odradek("queue", "bind", "routed", "b", "--dry-run").out
+    assert "would add 2 earlier messages" in odradek("queue", "bind", "routed", "b", "--dry-run").out
     assert "add 2 earlier messages" in odradek("queue", "create", "routed", "--bind", "b").err
     typo = odradek("queue", "unbind", "routed", "typo")
     assert typo.code == exits.NOT_FOUND and "has no binding typo" in typo.err
+
+
+def test_a_further_topic_is_shown_before_an_existing_queue_gets_it(odradek):
+    assert "FURTHER" not in odradek("queue", "create", "twice", "--topic", "first", "--yes").err
+    added = odradek("queue", "create", "twice", "--topic", "second", "--yes")
+    assert "FURTHER" in added.err and "updated (added topic second" in added.out
 
 
 def test_the_error_for_a_huge_pattern_has_its_reason(odradek):

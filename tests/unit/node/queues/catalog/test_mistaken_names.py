@@ -1,39 +1,52 @@
-"""The warning for a publisher that names a queue instead of its topic."""
+"""A publisher that names a queue instead of its topic is refused."""
 
 import grpc.aio
 import pytest
 
-from odradek.client import Admin, Producer
+from odradek.client import Admin, OdradekError
 from odradek.testing import Broker
 from odradek.v1 import record_service_pb2 as pb
 from odradek.v1.record_service_pb2_grpc import RecordServiceStub
 
-WARNING = "queue cashier does not read topic cashier: to reach the queue, publish to topic events"
+REFUSAL = "'cashier' is a queue that reads no topic of that name: to reach it, publish to topic 'events'"
 
 
 @pytest.fixture
 async def broker():
-    async with Broker() as broker, Admin(broker.grpc_servers) as admin:
-        await admin.create_queue("cashier", topic="events")
-        await admin.create_queue("mails")
+    async with Broker() as broker:
+        await broker.create_queue("cashier", topic="events")
         yield broker
 
 
-def logged(caplog, package):
-    return [one.getMessage() for one in caplog.records if one.name.startswith(package)]
+@pytest.fixture
+async def admin(broker):
+    async with Admin(broker.grpc_servers) as admin:
+        yield admin
 
 
-async def test_each_producer_is_warned_once_and_the_controller_logs_the_new_topic(broker, caplog):
-    for _ in range(2):
-        async with Producer(broker.grpc_servers) as producer:
-            for topic in "cashier", "cashier", "events", "mails", "plain":
-                await producer.publish(topic, b"hello")
-    assert logged(caplog, "odradek.client") == [WARNING, WARNING]
-    assert logged(caplog, "odradek.node.queues") == [f"topic cashier was created, but {WARNING}"]
-
-
-@pytest.mark.parametrize(("topic", "expected"), [("cashier", WARNING), ("mails", "")])
-async def test_the_response_to_a_stream_has_the_warning(broker, topic, expected):
-    requests = [pb.PublishStreamRequest(topic=topic, records=[{"value": b"v"}])] * 2
+async def publish(broker, topic):
     async with grpc.aio.insecure_channel(broker.grpc_servers) as channel:
-        assert (await RecordServiceStub(channel).PublishStream(iter(requests))).warning == expected
+        await RecordServiceStub(channel).Publish(pb.PublishRequest(topic=topic, records=[{"value": b"v"}]))
+
+
+async def test_the_topic_is_not_created_until_the_queue_reads_it(broker, admin):
+    with pytest.raises(grpc.aio.AioRpcError, match=REFUSAL):
+        await publish(broker, "cashier")
+    with pytest.raises(OdradekError, match=REFUSAL):
+        await admin.create_topic("cashier")
+    changed = await admin.create_queue("cashier", topic="cashier")
+    assert (changed.created, changed.topic_added) == (False, True)
+    await publish(broker, "cashier")
+    assert (await admin.describe_queue("cashier")).counts.ready == 1
+
+
+async def test_a_new_queue_may_not_pass_over_the_topic_of_its_name(admin):
+    await admin.create_topic("mails")
+    with pytest.raises(OdradekError, match="give the queue another name"):
+        await admin.create_queue("mails", topic="events")
+
+
+async def test_the_deleted_topic_of_a_queue_comes_back(broker, admin):
+    await admin.create_queue("cashier", topic="cashier")
+    await admin.delete_topic("cashier")
+    await publish(broker, "cashier")

@@ -6,38 +6,63 @@ import pytest
 from tests.support.in_process.queue_worker import Queue
 from tests.support.in_process.stream_node import on_node
 
-from odradek.node.api.grpc.refusal import StatusError
+from odradek.node.api.grpc.refusal import StatusError, check
+from odradek.node.controller.configs.configs import ConfigOperation
 from odradek.proto.kafka.errors import ErrorCode as E
+from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
+from odradek.proto.queue_configs import BINDINGS
 
 
 async def bindings(queue):
     return (await queue.ask("describe")).queue.topics[0].bindings
 
 
-@pytest.mark.ci
-@pytest.mark.parametrize("old", [[], ["a", "b"]])
-@pytest.mark.parametrize(
-    ("verb", "fields"), [("create", {"bindings": ["b", "c"]}), ("bind", {"add": ["b", "c"], "remove": ["a"]})]
-)
+async def configure(queue, operation, value):
+    """Changes the bindings as a Kafka client does."""
+    asked = IncrementalAlterConfigsRequest()
+    configs = [asked.AlterableConfig(name=BINDINGS, config_operation=operation, value=value)]
+    asked.resources = [asked.AlterConfigsResource(resource_type=32, resource_name="q", configs=configs)]
+    (result,) = (await queue.call().send(asked)).responses
+    check(result.error_code, result.error_message)
+
+
+ONLY_B = {
+    "create": lambda queue: queue.ask("create", bindings=["b"]),
+    "create by config": lambda queue: queue.ask("create", configs={BINDINGS: "q:b"}),
+    "bind": lambda queue: queue.ask("bind", add=["b"], replace=True),
+    "dry run": lambda queue: queue.ask("bind", add=["b"], replace=True, validate_only=True),
+    "set": lambda queue: configure(queue, ConfigOperation.SET, "q:b"),
+}
+
+
+@pytest.mark.parametrize("old", [pytest.param([], marks=pytest.mark.ci), ["a", "b"]])
+@pytest.mark.parametrize("door", ONLY_B)
 @on_node
-async def test_the_number_is_what_is_dropped_also_of_the_records_taken_ahead(node, old, verb, fields):
+async def test_bindings_that_would_drop_waiting_messages_are_refused(node, old, door):
     queue = await Queue(node.services).create(bindings=old)
-    for route in "ababc":
+    for route in "abab":
         await queue.publish(*[route.encode()] * 20, route=route)
     await queue.publish(b"later", route="a", delay_ms=60_000)
-    worker = await queue.worker(credit=1)
+    worker = await queue.worker(credit=1)  # the leader takes further records ahead
     await worker.message(1)
     await worker.close()
     before = await queue.counts()
-    assert (await queue.ask("bind", add=["b"], replace=True, validate_only=True)).dropped == (
-        40 if old else 60
-    )
-    assert await queue.counts() == before
-    assert (await queue.ask(verb, **fields)).dropped == 40 and await queue.counts() == {"ready": 61}
-    assert await queue.discards() == {"unbound": 40}
-    worker = await queue.worker(credit=100)
-    await worker.message(61)
-    assert worker.values.count(b"a") == 1
+    with pytest.raises(StatusError, match=r"POLICY_VIOLATION: .* would drop 40 waiting messages"):
+        await ONLY_B[door](queue)
+    assert (await bindings(queue), await queue.counts()) == (old, before)
+    await queue.ask("purge")
+    await ONLY_B[door](queue)
+
+
+@on_node
+async def test_a_pattern_goes_if_no_waiting_message_needs_it(node):
+    queue = await Queue(node.services).create(bindings=["a.x", "b"])
+    await queue.publish(b"1", route="a.x")
+    with pytest.raises(StatusError, match="would drop 1 waiting message of"):
+        await configure(queue, ConfigOperation.SUBTRACT, "q:a.x")
+    await configure(queue, ConfigOperation.SUBTRACT, "q:b")
+    await queue.ask("bind", add=["a.*"], remove=["a.x"])
+    assert (await bindings(queue), await queue.counts()) == (["a.*"], {"ready": 1})
 
 
 @on_node
@@ -52,10 +77,13 @@ async def test_changes_at_once_all_count_and_leave_a_binding(node):
 
 
 @on_node
-async def test_a_silent_leader_makes_the_number_unknown(node):
-    queue = await Queue(node.services).create()
-    node.errors["ManageSharePartition"] = [E.KAFKA_STORAGE_ERROR] * 3
-    assert not (await queue.ask("bind", add=["a"])).HasField("dropped") and await bindings(queue) == ["a"]
+async def test_with_a_silent_leader_a_pattern_can_only_be_added(node):
+    queue = await Queue(node.services).create(bindings=["a"])
+    node.errors["ManageSharePartition"] = [E.KAFKA_STORAGE_ERROR] * 100
+    assert not (await queue.ask("bind", add=["b"])).HasField("added")
+    with pytest.raises(StatusError, match="cannot count"):
+        await queue.ask("bind", remove=["a"])
+    assert await bindings(queue) == ["a", "b"]
 
 
 @on_node
@@ -84,4 +112,4 @@ async def test_a_new_binding_counts_the_earlier_messages_that_it_adds(node, has_
     before = sum((await queue.counts()).values())
     bound = await queue.ask("bind", add=["b"], remove=["typo"])
     assert bound.added == sum((await queue.counts()).values()) - before == (1 if has_worked else 3)
-    assert (bound.dropped, bound.missing) == (0, ["typo"])
+    assert bound.missing == ["typo"]

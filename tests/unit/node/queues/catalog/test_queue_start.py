@@ -27,6 +27,17 @@ async def skipped_and_ready(queue, **fields):
     return (await queue.ask("create", **fields)).skipped, (await queue.counts()).get("ready", 0)
 
 
+async def included_without_a_start(node):
+    """How many earlier messages the queue `t` gets, or None if its creator is asked for the start."""
+    queue = Queue(node.services, "t")
+    try:
+        return (await queue.ask("create")).included
+    except StatusError as refusal:
+        assert "--from-start" in refusal.message and "--from-end" in refusal.message
+    assert (await queue.ask("create", start="EDGE_EARLIEST")).included == 3
+    return None
+
+
 async def work(queue, **join):
     worker = await queue.worker(**join)
     await asyncio.sleep(6)
@@ -86,11 +97,13 @@ async def test_without_its_leader_a_queue_ends_after_what_it_has_taken(node):
 
 
 @on_node
-async def test_a_deleted_queue_whose_end_is_not_known_is_not_repeated(node):
+async def test_after_a_deleted_queue_whose_end_is_not_known_the_client_must_choose(node):
     queue = await used_queue(node)
     await delete_queue(queue.call(), "t")
     states(node).ends.clear()
-    assert await skipped_and_ready(queue) == (2, 0)
+    with pytest.raises(StatusError, match="--from-start"):
+        await queue.create()
+    assert await skipped_and_ready(queue, start="EDGE_LATEST") == (2, 0)
 
 
 @on_node
@@ -106,9 +119,9 @@ async def test_an_end_is_in_snapshots_and_goes_with_its_topic(node):
     assert await skipped_and_ready(queue) == (0, 1) and not states(node).ends
 
 
-@pytest.mark.parametrize(("topic", "expected"), [("t", (2, 1)), ("other", (0, 3))])
+@pytest.mark.parametrize(("topic", "expected"), [("t", None), ("other", 3)])
 @on_node
-async def test_a_queue_does_not_repeat_the_work_of_a_consumer_group(node, topic, expected):
+async def test_the_client_must_choose_if_a_consumer_group_has_read_the_topic(node, topic, expected):
     await node.create("other", 1)
     await node.write(0, b"a", b"b", b"unread")
     asked = OffsetCommitRequest(group_id="g")
@@ -116,18 +129,16 @@ async def test_a_queue_does_not_repeat_the_work_of_a_consumer_group(node, topic,
     topic_id = node.services.image.topic(topic).topic_id
     asked.topics = [asked.OffsetCommitRequestTopic(name=topic, topic_id=topic_id, partitions=partitions)]
     await node.call().send(asked)
-    created = await Queue(node.services, "t").ask("create")
-    assert created.skipped == expected[0] and created.included == expected[1]
+    assert await included_without_a_start(node) == expected
 
 
-@pytest.mark.parametrize(("has_worked", "expected"), [(False, (0, 3)), (True, (2, 1))])
+@pytest.mark.parametrize(("has_worked", "expected"), [(False, 3), (True, None)])
 @on_node
-async def test_a_queue_gets_what_another_queue_has_not_reached(node, has_worked, expected):
+async def test_the_client_must_choose_if_another_queue_has_taken_messages(node, has_worked, expected):
     other = await Queue(node.services).create(topic="t")
     await other.publish(b"later", topic="t", partition=0, delay_ms=600_000)
     await node.write(0, b"now")
     if has_worked:
         await work(other)
     await node.write(0, b"unread")
-    created = await Queue(node.services, "t").ask("create")
-    assert (created.skipped, created.included) == expected
+    assert await included_without_a_start(node) == expected

@@ -7,7 +7,6 @@ import pytest
 from tests.support.in_process.queue_worker import ACCEPT, REJECT, Queue
 from tests.support.in_process.stream_node import on_node, with_remote_leader
 
-from odradek.node.api.grpc.admin.group_service import delete_group
 from odradek.node.api.grpc.queues.queue_service import cancel_message
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.calls.consuming import ConsumeError
@@ -15,7 +14,6 @@ from odradek.node.queues.consuming.worker import RESUME_GRACE_S
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.proto.kafka.messages.topics import DeleteTopicsRequest
-from odradek.v1.group_service_pb2 import DeleteGroupRequest
 from odradek.v1.queue_service_pb2 import CancelMessageRequest
 
 
@@ -222,7 +220,7 @@ async def test_a_repeated_accept_is_not_confirmed_by_the_work_of_another(
 
 
 async def delete(queue):
-    await delete_group(queue.call(), DeleteGroupRequest(group_id="q"))
+    await queue.ask("delete")
 
 
 @on_node

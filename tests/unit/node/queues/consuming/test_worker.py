@@ -8,7 +8,6 @@ from tests.support.in_process import stream_node
 from tests.support.in_process.queue_worker import ACCEPT, REJECT, RELEASE, RENEW, Queue, Worker
 from tests.support.in_process.stream_node import on_node, settle, with_remote_leader
 
-from odradek.node.api.grpc.admin import group_service
 from odradek.node.api.grpc.queues import queue_stream
 from odradek.node.calls.consuming import FETCH_BYTES_MAX, MESSAGE_BYTES_MAX, RECORD_COPIES, TIGHT_DIVISOR
 from odradek.node.net.peer import PeerNotReachedError
@@ -17,7 +16,6 @@ from odradek.node.queues.consuming import worker_fetcher
 from odradek.node.queues.consuming.acquisition import Acquisition
 from odradek.proto.kafka.errors import ErrorCode as E
 from odradek.v1 import queue_service_pb2 as pb
-from odradek.v1.group_service_pb2 import DeleteGroupRequest
 
 LOCK_S = 30
 NOT_HELD, EXPIRED = "INVALID_REQUEST", "INVALID_RECORD_STATE"
@@ -371,7 +369,7 @@ async def test_a_worker_that_is_no_member_ends_with_its_queue_and_does_not_creat
     queue = await queue_with(node)
     node.errors["ShareGroupHeartbeat"] = [E.GROUP_MAX_SIZE_REACHED]
     worker = await queue.worker(credit=0)
-    await group_service.delete_group(node.call(), DeleteGroupRequest(group_id="q"))
+    await Queue(node.services).ask("delete")
     await asyncio.sleep(6)
     assert not await queue_exists(node.call(), "q")
     assert worker.task.result().reason == "GROUP_ID_NOT_FOUND"
@@ -484,7 +482,7 @@ async def test_a_first_join_does_not_bring_back_a_queue_that_was_just_deleted(no
     async with node.holding("DescribeShareGroupOffsets", is_eager=True):
         worker = Worker(queue.call(), join={"queue": "q"}, credit=1)
         await asyncio.sleep(0.1)
-        await group_service.delete_group(node.call(), DeleteGroupRequest(group_id="q"))
+        await Queue(node.services).ask("delete")
     await asyncio.sleep(1)
     assert not await queue_exists(node.call(), "q")
     assert worker.task.result().reason == "GROUP_ID_NOT_FOUND"

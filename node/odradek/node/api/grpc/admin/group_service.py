@@ -166,7 +166,7 @@ async def get_group(call: GrpcCall, request: pb.GetGroupRequest) -> pb.GetGroupR
 
 
 async def delete_group(call: GrpcCall, request: pb.DeleteGroupRequest) -> pb.DeleteGroupResponse:
-    """Delete a group. A queue's configs go with it, as a topic's do."""
+    """Delete a group that is no queue. A share group's configs go with it, as a topic's do."""
     name = required(request.group_id, "group_id")
     asked = DescribeGroupsRequest(groups=[name], include_rebalances=True)
     (group,) = (await call.send_as_node(asked)).groups
@@ -177,7 +177,7 @@ async def delete_group(call: GrpcCall, request: pb.DeleteGroupRequest) -> pb.Del
         await call.node.router.catch_up()
         if refusal := guards.share_group_deletion(call.node.image, name):
             raise invalid(refusal.message)
-        if request.refuse_queue and (refusal := guards.deletion_as_group(call.node.image, name)):
+        if refusal := guards.deletion_as_group(call.node.image, name):
             check(*refusal, group_id=name)
         await call.node.queues.catalog.native(call).delete(name)
     else:

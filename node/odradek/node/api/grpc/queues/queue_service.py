@@ -29,6 +29,7 @@ from odradek.node.api.grpc.queues.queue_descriptions import (
 )
 from odradek.node.api.grpc.refusal import StatusError, check, invalid, refused
 from odradek.node.controller.operations import ControllerError
+from odradek.node.metadata import guards
 from odradek.node.metadata.data_levels import ARRIVAL_LEVEL
 from odradek.node.queues.catalog import lookup
 from odradek.node.queues.catalog.native import NativeCatalog
@@ -97,9 +98,9 @@ async def create_queue(call: GrpcCall, request: pb.CreateQueueRequest) -> pb.Cre
     return pb.CreateQueueResponse(
         topic=created.topic,
         dead_letter_topic=created.dead_letter_topic,
-        dropped=created.effect.dropped,
-        added=created.effect.added,
+        added=created.added,
         created=created.is_created,
+        topic_added=created.is_topic_added,
         skipped=created.skipped,
         included=created.included,
     )
@@ -121,10 +122,20 @@ async def bind_queue(call: GrpcCall, request: pb.BindQueueRequest) -> pb.BindQue
     return pb.BindQueueResponse(
         topic=changed.topic,
         bindings=changed.patterns,
-        dropped=changed.effect.dropped,
-        added=changed.effect.added,
+        added=changed.added,
         missing=changed.missing,
     )
+
+
+async def delete_queue(call: GrpcCall, request: pb.DeleteQueueRequest) -> pb.DeleteQueueResponse:
+    name = authorized_queue(call, "DeleteQueue", Operation.DELETE, request.queue)
+    await call.node.router.catch_up()
+    if refusal := guards.share_group_deletion(call.node.image, name):
+        raise invalid(refusal.message)
+    if not await _catalog(call).exists(name):
+        raise no_queue(call, name)
+    await _catalog(call).delete(name)
+    return pb.DeleteQueueResponse()
 
 
 async def describe_queue(call: GrpcCall, request: pb.DescribeQueueRequest) -> pb.DescribeQueueResponse:

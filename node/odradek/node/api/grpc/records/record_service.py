@@ -15,7 +15,8 @@ from odradek.node.api.grpc.refusal import StatusError, invalid, refused
 from odradek.node.calls.named_producers import NUMBER_MAX
 from odradek.node.gateway.publish import PublishCommand, PublishError
 from odradek.node.partition.replicas import ACKS_ALL
-from odradek.node.queues.catalog.mistaken_names import warning_for_publisher
+from odradek.node.queues.catalog.mistaken_names import may_be_mistaken, refusal_of_topic
+from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.v1 import record_service_pb2 as pb
@@ -28,25 +29,28 @@ async def publish(call: GrpcCall, request: pb.PublishRequest | pb.PublishStreamR
     deadline = after(call.timeout_ms() / 1000)
     try:
         async with call.node.publish.in_order(request.topic, request.producer_name):
+            if may_be_mistaken(call.ports, request.topic):
+                await _refuse_name_of_queue(call, request.topic)
             command = await run(_command_of(call, request))
             partitions, offsets = await call.node.publish.publish(call.context, command, deadline)
     except PublishError as failure:
         raise refused(failure.error, failure.message, topic=request.topic) from None
     answer = pb.PublishResponse(partitions=partitions, offsets=offsets)
-    if offsets[0] == 0:  # only then, so that no steady publisher waits for the queue's coordinator
-        warning = await warning_for_publisher(call, request.topic)
-        if warning:
-            answer.warning = warning
     if command.transaction is not None:
         await run(put_transaction(answer.transaction, command.transaction))
     return answer
+
+
+async def _refuse_name_of_queue(call: GrpcCall, topic: str) -> None:
+    may_write = call.node.access.allows(call.context, Operation.WRITE, Resource.TOPIC, topic)
+    if may_write and (refusal := await refusal_of_topic(call, topic)):  # any other client is denied later
+        raise refused(refusal.error, refusal.message, topic=topic)
 
 
 async def publish_stream(call: GrpcCall, stream: Stream[pb.PublishStreamRequest]) -> pb.PublishStreamResponse:
     """Publish the requests of a stream one at a time, in order. Later ones wait in gRPC's transport."""
     first: pb.PublishStreamRequest | None = None
     done = 0
-    warning = ""
     ranges: dict[int, pb.PublishedRange] = {}
     try:
         call.require_service()
@@ -73,7 +77,6 @@ async def publish_stream(call: GrpcCall, stream: Stream[pb.PublishStreamRequest]
             published = await publish(call, request)
             if published.HasField("transaction"):
                 first.transaction.CopyFrom(published.transaction)
-            warning = warning or published.warning
             done += len(published.offsets)
             await run(_extend(ranges, published))
             del request  # an idle stream holds no records
@@ -90,7 +93,6 @@ async def publish_stream(call: GrpcCall, stream: Stream[pb.PublishStreamRequest]
         raise invalid("the stream ended before its first request")
     answer = pb.PublishStreamResponse(
         record_count=done,
-        warning=warning or None,
         transaction=first.transaction if first.HasField("transaction") else None,
     )
 

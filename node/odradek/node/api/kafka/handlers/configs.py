@@ -7,7 +7,7 @@ configs and the log levels of a broker through that broker.
 from __future__ import annotations
 
 import json
-from collections.abc import Container, Iterable
+from collections.abc import Awaitable, Callable, Container, Iterable
 from functools import lru_cache, partial
 from typing import Final, cast
 
@@ -17,7 +17,7 @@ from odradek.common import native, slices
 from odradek.common.slices import Steps, collect, in_order, release
 from odradek.node.api.kafka.handlers import loggers
 from odradek.node.api.kafka.handlers.certificates import check_stores
-from odradek.node.calls.call import CallError
+from odradek.node.calls.call import CallError, ClientCall
 from odradek.node.cluster.progress import progress_report
 from odradek.node.config.describe import (
     STORAGE_PROBLEMS,
@@ -42,6 +42,7 @@ from odradek.node.metadata.data_levels import RULES_LEVEL, VALIDATION_LEVEL
 from odradek.node.metadata.image import Configs, ResourceType
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.node import Node
+from odradek.node.queues.catalog.bindings import require_no_loss
 from odradek.node.queues.dead_letters.permissions import require_dead_letter_topic
 from odradek.node.queues.limits.permissions import with_limited_topics
 from odradek.node.requests.api import Operation, Resource
@@ -64,7 +65,7 @@ from odradek.proto.kafka.messages.configs import (
     ListConfigResourcesResponse,
 )
 from odradek.proto.kafka.schema import Message
-from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, RULES
+from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, RULES
 from odradek.storage.log_config import VALIDATION_CONFIGS
 
 SHARED_ENTRIES_MAX: Final = 256
@@ -259,7 +260,12 @@ async def alter_configs(
     sets_rules = await slices.run(_sets_any(alterations, ResourceType.GROUP, RULES))
     sets_dead_letters = await slices.run(_sets_any(alterations, ResourceType.GROUP, (DEAD_LETTER_TOPIC,)))
     if (sets_rules or sets_dead_letters) and not context.is_node:
-        alterations, results = await _permitted(node, context, alterations, results)
+        alterations, results = await _without_refused(
+            alterations, results, partial(_permitted, node, context)
+        )
+    if await slices.run(_sets_any(alterations, ResourceType.GROUP, (BINDINGS,))):
+        check = partial(_lossless, ClientCall(node.call_ports, context, None), replaces=replaces)
+        alterations, results = await _without_refused(alterations, results, check)
     if sets_rules:
         await node.data_format.require_level(RULES_LEVEL, validate_only=request.validate_only)
     alter = node.controller.alter_configs if replaces else node.controller.incremental_alter_configs
@@ -318,21 +324,30 @@ def _sets_any(alterations: list[ConfigAlteration], kind: ResourceType, names: Co
     return False
 
 
-async def _permitted(
-    node: Node, context: RequestContext, alterations: list[ConfigAlteration], results: list[_Result]
+async def _permitted(node: Node, context: RequestContext, asked: ConfigAlteration) -> ConfigAlteration:
+    """Refuse a change by which a group would affect another team's topic. Raises CallError."""
+    await require_dead_letter_topic(node.call_ports, context, asked)
+    return await with_limited_topics(node.call_ports, context, asked)
+
+
+async def _lossless(call: ClientCall, asked: ConfigAlteration, *, replaces: bool) -> ConfigAlteration:
+    await require_no_loss(call, asked, replaces=replaces)
+    return asked
+
+
+async def _without_refused(
+    alterations: list[ConfigAlteration],
+    results: list[_Result],
+    check_group: Callable[[ConfigAlteration], Awaitable[ConfigAlteration]],
 ) -> tuple[list[ConfigAlteration], list[_Result]]:
-    """Return the changes, and their results, without those by which a group would affect another team's topic."""
+    """Return the changes and their results, without the changes of groups for which `check_group` raises CallError."""
     allowed = []
     open_results = []
     pace = slices.Limiter(_GROUPS_PER_TURN)
     for asked, result in zip(alterations, results, strict=True):
         await pace.turn()
         try:
-            if asked.resource_type == ResourceType.GROUP:
-                await require_dead_letter_topic(node.call_ports, context, asked)
-                allowed.append(await with_limited_topics(node.call_ports, context, asked))
-            else:
-                allowed.append(asked)
+            allowed.append(await check_group(asked) if asked.resource_type == ResourceType.GROUP else asked)
             open_results.append(result)
         except CallError as refusal:
             result.error_code = refusal.error

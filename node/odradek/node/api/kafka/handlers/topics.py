@@ -10,20 +10,22 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import lru_cache
-from itertools import chain
+from itertools import chain, compress
 
 from odradek.common import slices
 from odradek.common.slices import Steps, collect, release
 from odradek.node.api.kafka.handlers.configs import SHARED_ENTRIES_MAX, described_topic
+from odradek.node.calls.call import ClientCall
 from odradek.node.config.describe import ConfigEntry
 from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.topics import topics as rules
 from odradek.node.controller.topics.topics import NewPartitions, NewTopic, TopicOutcome
+from odradek.node.metadata.awaited_topics import QUEUE_ENABLE
 from odradek.node.metadata.data_levels import VALIDATION_LEVEL
 from odradek.node.metadata.image import RESTORE_ID
 from odradek.node.metadata.topic_names import SCHEMAS_CONFIGS
 from odradek.node.node import Node
-from odradek.node.queues.catalog.mistaken_names import log_if_mistaken
+from odradek.node.queues.catalog.mistaken_names import may_be_mistaken, refusal_of_topic
 from odradek.node.queues.catalog.ordered_topics import ordered_queues_by_topic
 from odradek.node.quotas.buckets import QuotaType
 from odradek.node.requests.api import Operation, Resource
@@ -113,6 +115,9 @@ async def create_topics(
         message = f"topic '{SCHEMAS_TOPIC}' belongs to the schema registry"
         reserved = [TopicOutcome(SCHEMAS_TOPIC, ErrorCode.INVALID_TOPIC_EXCEPTION, message)]
         topics = [topic for topic in topics if topic.name != SCHEMAS_TOPIC]
+    if mistaken := await _queue_names(node, context, topics):
+        reserved += mistaken.values()
+        topics = [topic for topic in topics if topic.name not in mistaken]
     if await slices.run(_has_validation_config(topics)):
         await node.data_format.require_level(VALIDATION_LEVEL, validate_only=request.validate_only)
     mutations = _MutationQuota(node, context, is_strict=version >= 6)
@@ -126,8 +131,6 @@ async def create_topics(
         topics, validate_only=request.validate_only, timeout_ms=request.timeout_ms
     )
     await slices.run(release(topics))
-    if not request.validate_only:
-        await slices.run(_log_queue_names(node, outcomes))
     response = await slices.run(_created(node, outcomes + reserved + mutations.refused, version))
     response.throttle_time_ms = mutations.throttle_ms
     return response
@@ -141,11 +144,22 @@ def _has_validation_config(topics: list[NewTopic]) -> Steps[bool]:
     return False
 
 
-def _log_queue_names(node: Node, outcomes: list[TopicOutcome]) -> Steps[None]:
-    for outcome in outcomes:
-        if outcome.name and not outcome.error:
-            log_if_mistaken(node.call_ports, outcome.name)
-        yield
+async def _queue_names(
+    node: Node, context: RequestContext, topics: list[NewTopic]
+) -> dict[str, TopicOutcome]:
+    """Refuse the new topics that have the name of a queue which would not read them.
+
+    A queue may get such a topic as a further one, and a restore brings back what there was."""
+    call = ClientCall(node.call_ports, context, None)
+    doubts = await slices.run(collect(may_be_mistaken(call.ports, topic.name) for topic in topics))
+    refused = {}
+    for topic in compress(topics, doubts):
+        is_meant = topic.configs.get(QUEUE_ENABLE) == "true" or topic.configs.get(RESTORE_ID)
+        if is_meant or node.image.topic(topic.name):
+            continue
+        if refusal := await refusal_of_topic(call, topic.name):
+            refused[topic.name] = TopicOutcome(topic.name, refusal.error, refusal.message)
+    return refused
 
 
 def _may_create_schemas(node: Node, context: RequestContext, topic: NewTopic) -> bool:

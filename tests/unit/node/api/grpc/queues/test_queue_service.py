@@ -7,7 +7,7 @@ import pytest
 from tests.support.in_process.queue_worker import ACCEPT, REJECT, RELEASE, Queue
 from tests.support.in_process.stream_node import on_node
 
-from odradek.node.api.grpc.admin import config_service, group_service, topic_service
+from odradek.node.api.grpc.admin import config_service, topic_service
 from odradek.node.api.grpc.queues import queue_descriptions, queue_service
 from odradek.node.api.grpc.refusal import StatusError, with_statuses
 from odradek.node.metadata import guards
@@ -19,7 +19,6 @@ from odradek.proto.kafka.messages.classic_group import DeleteGroupsRequest
 from odradek.proto.kafka.messages.share import DeleteShareGroupOffsetsRequest
 from odradek.v1 import queue_service_pb2 as pb
 from odradek.v1.config_service_pb2 import UpdateConfigsRequest
-from odradek.v1.group_service_pb2 import DeleteGroupRequest
 from odradek.v1.record_pb2 import EDGE_EARLIEST
 from odradek.v1.topic_service_pb2 import DeleteRecordsRequest
 
@@ -35,7 +34,7 @@ async def described(queue):
 
 
 def delete(node):
-    return with_statuses(group_service.delete_group)(node.call(), DeleteGroupRequest(group_id="q"))
+    return Queue(node.services).ask("delete")
 
 
 async def starts(queue):
