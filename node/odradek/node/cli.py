@@ -183,6 +183,7 @@ def _start(options: argparse.Namespace) -> int:
         return EXIT_USAGE
     from odradek.node.config import ConfigError, load_config
     from odradek.node.config.load import intended_log_format
+    from odradek.node.config.temporary_dirs import refuse_empty_default_dir
     from odradek.node.runtime.output import open_missing_streams
 
     open_missing_streams()
@@ -197,6 +198,7 @@ def _start(options: argparse.Namespace) -> int:
             grpc=options.grpc,
             processes=options.processes,
         )
+        refuse_empty_default_dir(loaded.config)
     except ConfigError as error:
         _start_log(options, intended_log_format(options.config, os.environ, options.set), parent)
         return _refuse(str(error), parent)

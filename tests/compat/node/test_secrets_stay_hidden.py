@@ -52,7 +52,7 @@ def settings(folder: Path, ca: Authority, grpc: int, http: int) -> dict[str, str
         "super.users": "User:admin",
         "odradek.audit.log": str(folder / "audit.log"),
         "odradek.audit.events": "denied,change,login_failed,login,allowed",
-        "ssl.key.pasword": f"{MARK}-misspelt",
+        "acme.plugin.password": f"{MARK}-unknown",
     }
 
 

@@ -1,6 +1,6 @@
 """Builds the warnings about settings that the node ignores: unknown names, and known ones without effect here.
 
-Such a setting never stops the start."""
+Such a setting does not stop the start. One whose name is `misspelt` does."""
 
 from __future__ import annotations
 
@@ -14,7 +14,6 @@ from odradek.node.config.definitions import (
     LISTENER_PREFIX,
     NO_EFFECT,
     broker_definition,
-    broker_names,
     closest_name,
     definition_of,
     is_foreign,
@@ -22,14 +21,13 @@ from odradek.node.config.definitions import (
 )
 from odradek.node.config.row import RACK_AWARE_SELECTOR, Support, UpdateMode
 from odradek.proto.kafka.config_types import ConfigDefinition, split_list
-from odradek.storage.log_config import topic_definitions
 
 #: The settings that take effect with the prefix `listener.name.NAME.`.
-_OF_LISTENERS: Final = (
+OF_LISTENERS: Final = (
     r"(odradek\.)?(ssl|sasl)\..*|principal\.builder\.class|connections\.max\.reauth\.ms"
     r"|max\.connections|max\.connection\.creation\.rate|num\.network\.threads"
 )
-_MECHANISMS: Final = ("", "plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer.", "gssapi.")
+MECHANISMS: Final = ("", "plain.", "scram-sha-256.", "scram-sha-512.", "oauthbearer.", "gssapi.")
 _REMOTE_STORAGE_SWITCH: Final = "remote.log.storage.system.enable"
 _STORE_URL: Final = "odradek.remote.storage.url"
 
@@ -131,10 +129,7 @@ def note_on_unknown(name: str, listeners: Collection[str] = ()) -> str | None:
         return None
     if name.startswith(LISTENER_PREFIX):
         return _note_on_prefixed(name, listeners)
-    topic = topic_definitions().get(name)
-    if topic is not None and topic.synonyms:
-        return f"{name} is a topic setting and is ignored; the broker setting is {topic.synonyms[0]}"
-    if name in _REMOVED or name.startswith(("zookeeper.", "password.encoder.")):
+    if is_removed(name):
         since = _REMOVED.get(name)
         return f"{name} is not a known setting and is ignored; Kafka 4.0 removed it{f': use {since}' if since else ''}"
     if not name:
@@ -142,26 +137,28 @@ def note_on_unknown(name: str, listeners: Collection[str] = ()) -> str | None:
     return _ignored(name, "is not a known setting", closest_name(name))
 
 
+def is_removed(name: str) -> bool:
+    """Whether Kafka had this setting before its release 4.0."""
+    return name in _REMOVED or name.startswith(("zookeeper.", "password.encoder."))
+
+
 def _note_on_prefixed(name: str, listeners: Collection[str]) -> str | None:
     setting = plain_name(name)
-    prefixes = [
+    if setting == name:
+        return _ignored(name, "is not a known setting")
+    if not re.fullmatch(OF_LISTENERS, setting):
+        return _ignored(name, "cannot be set for one listener", setting)
+    prefixes = (
         f"{LISTENER_PREFIX}{listener.lower()}.{mechanism}"
         for listener in listeners or [name.split(".")[2]]
-        for mechanism in _MECHANISMS
-    ]
-    if setting == name:
-        prefix = max((one for one in prefixes if name.startswith(one)), key=len, default=prefixes[0])
-        names = (prefix + one for one in broker_names() if re.fullmatch(_OF_LISTENERS, one))
-        return _ignored(name, "is not a known setting", closest_name(name, names))
-    if not re.fullmatch(_OF_LISTENERS, setting):
-        return _ignored(name, "cannot be set for one listener", setting)
+        for mechanism in MECHANISMS
+    )
     if name.removesuffix(setting) in prefixes:
         return None
-    closest = closest_name(name.removesuffix(setting), prefixes, cutoff=0.85)
-    return _ignored(name, "names no listener or mechanism of this node", closest and closest + setting)
+    return _ignored(name, "names no listener or mechanism of this node")
 
 
-def _ignored(name: str, why: str, meant: str | None) -> str:
+def _ignored(name: str, why: str, meant: str | None = None) -> str:
     return f"{name} {why} and is ignored{f'; did you mean {meant}?' if meant else ''}"
 
 

@@ -21,10 +21,12 @@ from odradek.node.config.environment import add_environment, add_jaas_file, refu
 from odradek.node.config.ignored import StartupNote, notes_on_ignored
 from odradek.node.config.listeners import HTTP_LISTENER, NON_KAFKA_LISTENERS, ListenerConfig, parse_address
 from odradek.node.config.locations import GivenSetting, hints, with_locations
+from odradek.node.config.misspelt import refuse_misspelt
 from odradek.node.config.mistakes import super_user_warnings
 from odradek.node.config.node_config import NodeConfig
 from odradek.node.config.properties import is_damaged, read_properties
 from odradek.node.config.providers import PROVIDERS, REFERENCE, ProvidedSecret, fill_in
+from odradek.node.config.temporary_dirs import uses_default_dir
 from odradek.proto.kafka.config_types import OF_NAMES, ConfigError, ConfigType, Secret, split_list
 
 _GRPC_SETTING: Final = "odradek.grpc.listener"
@@ -75,6 +77,7 @@ def load_config(
     assigned = parse_assignments(assignments)
     given |= {name: GivenSetting(text, "--set") for name, text in assigned.items()}
     notes += add_jaas_file(given, properties)
+    as_written = dict(given)
     try:
         notes += _fill_in(given, environ)
         if data is not None:
@@ -97,13 +100,15 @@ def load_config(
             settings = _default_listeners(NodeConfig(settings), has_settings=has_settings) | settings
         of_jvm = {name: one.text for name, one in properties.items()}
         config = NodeConfig(settings, jvm=of_jvm, alternative_passwords=alternative_passwords)
+        listeners = [*config.security_map, *NON_KAFKA_LISTENERS]
+        refuse_misspelt(as_written, listeners)
         if any(protocol.endswith("SSL") for protocol in _protocols_in_use(config)):
             jvm.refuse_revocation(properties)
         _check_locale(config)
         refuse_bitnami_security([one.protocol for one in config.listeners], environ)
     except ConfigError as error:
         raise ConfigError(with_locations(str(error), given)) from error
-    on_names = notes_on_ignored(settings, [*config.security_map, *NON_KAFKA_LISTENERS])
+    on_names = notes_on_ignored(settings, listeners)
     notes += (StartupNote(is_warning, with_locations(text, given)) for is_warning, text in on_names)
     for name in ("broker.rack", "odradek.cluster.id"):
         # Only a warning: as in Kafka, even an odd value works if all nodes have the same.
@@ -192,9 +197,7 @@ def _inherited_security(config: NodeConfig) -> Iterator[StartupNote]:
 
 def _temporary_data(config: NodeConfig) -> Iterator[StartupNote]:
     """Yields a warning if a node keeps its data in Kafka's default directory, which is under /tmp."""
-    is_chosen = config.is_set("log.dirs") or config.is_set("log.dir")
-    has_data_there = config.is_broker or not config.is_set("metadata.log.dir")
-    if config.is_set("process.roles") and has_data_there and not is_chosen:
+    if uses_default_dir(config):
         yield StartupNote(
             True,
             f"log.dirs is not set, so the data is in {config.log_dirs[0]}, which a reboot may erase. To keep the"

@@ -1,27 +1,15 @@
-"""Recognises a setting that is given to the wrong kind of resource, or is misspelled, and names the right one.
+"""Recognises a setting that is given to the wrong kind of resource, and names the right one.
 
-As in Kafka, the cluster stores a broker setting of any name, since it may be a plugin's. So `retention.ms` on the
-cluster would be accepted and have no effect. The gRPC API, and with it the command and the console, refuse it.
+As in Kafka, the cluster stores a broker setting of any name that is not `misspelt`, since it may be a plugin's. So a
+group's setting on the cluster would have no effect. The gRPC API, and with it the command and the console, refuse it.
 """
 
 from __future__ import annotations
 
-from typing import Final
-
-from odradek.node.config.definitions import (
-    LISTENER_PREFIX,
-    broker_definition,
-    closest_name,
-    is_foreign,
-    synonyms_of,
-)
+from odradek.node.config.definitions import LISTENER_PREFIX, broker_definition, is_foreign, synonyms_of
 from odradek.node.config.group_configs import group_configs
 from odradek.node.config.row import UpdateMode
 from odradek.storage.log_config import topic_definitions
-
-_TYPO_SIMILARITY: Final = 0.85
-_NAME_LENGTH_MAX: Final = 200
-"""A longer name is no typo, and would be slow to compare."""
 
 
 def misplaced_on_broker(name: str) -> str | None:
@@ -44,8 +32,6 @@ def misplaced_on_broker(name: str) -> str | None:
                 f"{name} is a group setting: set {group.default_setting} to change the default of all groups"
             )
         return f"{name} is a group setting, and has no default for all groups: set it on each group"
-    if len(name) <= _NAME_LENGTH_MAX and (meant := closest_name(name, cutoff=_TYPO_SIMILARITY)):
-        return f"{name} is not a broker setting: did you mean {meant}?"
     return None
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from enum import IntEnum
 from functools import cached_property
 from types import MappingProxyType
@@ -35,6 +36,7 @@ from odradek.node.config.listeners import (
     parse_security_map,
     parse_voters,
 )
+from odradek.node.config.misspelt import misspelling
 from odradek.node.config.mistakes import refuse_mistake
 from odradek.node.config.providers import PROVIDERS, REFERENCE, ProvidedSecret
 from odradek.node.config.row import UpdateMode
@@ -143,7 +145,6 @@ class NodeConfig:
     default_replication_factor = _Setting("default.replication.factor", int)
     auto_create_topics_enable = _Setting("auto.create.topics.enable", bool)
     delete_topic_enable = _Setting("delete.topic.enable", bool)
-    min_insync_replicas = _Setting("min.insync.replicas", int)
 
     fetch_max_bytes = _Setting("fetch.max.bytes", int)
     max_incremental_fetch_session_cache_slots = _Setting("max.incremental.fetch.session.cache.slots", int)
@@ -382,11 +383,12 @@ class NodeConfig:
 
     @cached_property
     def topic_defaults(self) -> LogConfig:
-        """The log configuration of a topic without overrides."""
+        """The log configuration of a topic without overrides. A `min_insync_replicas` of 0 follows the replicas."""
         names = {synonym for definition in topic_definitions().values() for synonym in definition.synonyms}
         if not self.is_set("log.segment.bytes"):
             names.remove("log.segment.bytes")  # its default must not count as the user's choice
-        return log_config_from_broker({name: self.value(name) for name in names})
+        defaults = log_config_from_broker({name: self.value(name) for name in names})
+        return defaults if self.is_set("min.insync.replicas") else replace(defaults, min_insync_replicas=0)
 
     def topic_log_config(self, overrides: Mapping[str, str]) -> LogConfig:
         """Returns a topic's log configuration: its overrides on top of the broker's defaults. Raises `ConfigError`."""
@@ -564,7 +566,9 @@ def _store_url(text: str) -> str:
 def check_dynamic(name: str, text: str, *, per_broker: bool) -> None:
     """Raises `ConfigError` unless a setting may be changed to `text` while the node runs, for one broker or for all.
 
-    An unknown name is accepted, because it may belong to a plugin or a tool."""
+    An unknown name is accepted unless it is misspelt, because it may belong to a plugin or a tool."""
+    if reason := misspelling(name):
+        raise ConfigError(reason)
     if name.startswith(PROVIDERS) or re.search(REFERENCE, text):
         raise ConfigError(
             f"{name} cannot be set so while the node runs: config providers work only at its start"

@@ -53,7 +53,7 @@ def test_a_dead_letter_topic_shows_no_limit_of_the_cluster_that_it_ignores():
 
 def test_values_agree_with_what_the_log_works_with():
     config = NodeConfig({"log.roll.hours": "1", "log.retention.hours": "-1", "log.flush.interval.ms": "8"})
-    overrides = {"segment.bytes": "2000000", "min.cleanable.dirty.ratio": "0.1"}
+    overrides = {"segment.bytes": "2000000", "min.cleanable.dirty.ratio": "0.1", "min.insync.replicas": "3"}
     log_config = config.topic_log_config(overrides)
     for entry in topic_entries(overrides, config):
         value = getattr(log_config, FIELD_NAMES.get(entry.name, entry.name.replace(".", "_")))

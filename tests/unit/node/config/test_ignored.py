@@ -20,18 +20,14 @@ def test_the_quickstart_gives_no_warning():
     ("name", "text"),
     [
         (
-            "num.partition",
-            "num.partition is not a known setting and is ignored; did you mean num.partitions?",
+            "auto.create.topics",
+            "auto.create.topics is not a known setting and is ignored; did you mean auto.create.topics.enable?",
         ),
         ("qqq", "qqq is not a known setting and is ignored"),
         ("host.name", "host.name is not a known setting and is ignored; Kafka 4.0 removed it: use listeners"),
         (
             "zookeeper.connect",
             "zookeeper.connect is not a known setting and is ignored; Kafka 4.0 removed it",
-        ),
-        (
-            "retention.ms",
-            "retention.ms is a topic setting and is ignored; the broker setting is log.retention.ms",
         ),
     ],
 )
@@ -66,21 +62,9 @@ def test_a_setting_of_one_listener_has_the_effect_of_the_setting_for_all():
     assert note.text.endswith("does not have: listener.name.sasl_ssl.gssapi.sasl.kerberos.kinit.cmd")
 
 
-@pytest.mark.parametrize(
-    ("name", "meant"),
-    [
-        ("externl.ssl.client.auth", "external.ssl.client.auth"),
-        ("EXTERNAL.ssl.client.auth", "external.ssl.client.auth"),
-        ("external.ssl.client.aut", "external.ssl.client.auth"),
-        ("external.plain.sasl.jass.config", "external.plain.sasl.jaas.config"),
-        ("external.scram.sha.256.sasl.jaas.config", "external.scram-sha-256.sasl.jaas.config"),
-        ("sasl.ssl.plain.sasl.jaas.config", "sasl_ssl.plain.sasl.jaas.config"),
-    ],
-)
-def test_a_misspelt_setting_of_a_listener_gets_the_likely_name(name, meant):
-    (note,) = notes_on_ignored({f"listener.name.{name}": "none"}, ["INTERNAL", "EXTERNAL", "SASL_SSL"])
-    assert note.is_warning
-    assert note.text.endswith(f"is ignored; did you mean listener.name.{meant}?")
+def test_a_setting_of_a_listener_that_the_node_lacks_is_a_warning():
+    (note,) = notes_on_ignored({"listener.name.outside.ssl.client.auth": "none"}, ["INTERNAL"])
+    assert note.is_warning and "names no listener" in note.text
 
 
 def test_not_every_setting_exists_for_one_listener():

@@ -153,13 +153,12 @@ def test_an_unusual_space_beside_a_name_is_a_warning():
 
 def test_notes_say_where_too(tmp_path):
     file = str(tmp_path / "f")
-    Path(file).write_text("num.partitions=2\nnum.partition=1\nnum.partitions=3\n")
+    Path(file).write_text("num.partitions=2\nqqq=1\nnum.partitions=3\n")
     loaded = load_config(file=file)
     assert loaded.config.num_partitions == 3
     assert [note.text for note in loaded.notes] == [
         f"num.partitions is set in lines 1 and 3 of {file}: the last value counts",
-        "num.partition is not a known setting and is ignored; did you mean num.partitions?"
-        f" (lines 2, 3 of {file})",
+        f"qqq is not a known setting and is ignored (line 2 of {file})",
     ]
     Path(file).write_text("# nothing\n")
     assert "has no settings" in load_config(file=file).notes[0].text

@@ -43,10 +43,12 @@ ROWS = (
     Row("log.cleanup.policy", "LIST", "delete", "compact|delete", SUPPORTED, CLUSTER_WIDE,
         doc="Default of the topic setting cleanup.policy."),
     Row("log.dir", "LIST", "/tmp/kafka-logs", "nonempty", SUPPORTED,
-        doc="Data directories, if log.dirs is not set."),
+        doc="Data directories, if log.dirs is not set. A node with `process.roles` uses the default only if it has"
+        " data there already."),
     Row("log.dir.failure.timeout.ms", "LONG", "30000", ">=1", NOT_IMPLEMENTED),
     Row("log.dirs", "LIST", None, "nonempty", SUPPORTED,
-        doc="Directories in which the node stores its data."),
+        doc="Directories in which the node stores its data. A new node with `process.roles` needs this setting. Only"
+        " the node's user may enter them."),
     Row("log.flush.interval.messages", "LONG", "1", ">=1", SUPPORTED, CLUSTER_WIDE,
         doc="Default of the topic setting flush.messages. With 1, every record is on disk before the node"
         " acknowledges it (Apache Kafka: 9223372036854775807)."),
@@ -104,7 +106,8 @@ ROWS = (
         doc="Directory for the cluster's metadata and the state of groups and transactions. The default is the first"
         " data directory."),
     Row("min.insync.replicas", "INT", "1", ">=1", SUPPORTED, CLUSTER_WIDE,
-        doc="Default of the topic setting min.insync.replicas."),
+        doc="Default of the topic setting min.insync.replicas. If this is not set, the default is 2 for a partition"
+        " with at least three replicas, and 1 for any other."),
     Row("num.recovery.threads.per.data.dir", "INT", "2", ">=1", NOT_APPLICABLE, CLUSTER_WIDE),
     Row("remote.fetch.max.wait.ms", "INT", "500", ">=1", NOT_IMPLEMENTED, CLUSTER_WIDE),
     Row("remote.list.offsets.request.timeout.ms", "LONG", "30000", ">=1", NOT_IMPLEMENTED, CLUSTER_WIDE),

@@ -183,8 +183,12 @@ class TestChecks:
         assert config in caplog.text and said in caplog.text
 
     def test_a_name_that_nobody_knows_is_kept_with_a_warning(self, image, effective, caplog):
-        assert effective.check(image, (BROKER, "1"), {"log.retenton.ms": "1"}, ["log.retenton.ms"]) is None
-        assert "log.retention.ms" in caplog.text
+        assert effective.check(image, (BROKER, "1"), {"acme.topic": "1"}, ["acme.topic"]) is None
+        assert "acme.topic" in caplog.text
+
+    def test_a_misspelt_name_is_refused(self, image, effective):
+        said = effective.check(image, (BROKER, "1"), {"log.retenton.ms": "1"}, ["log.retenton.ms"])
+        assert "did you mean log.retention.ms?" in said
 
     @pytest.mark.parametrize("name", ["node.id", "log.retention.ms", "acme.audit.topic", "ssl.keystore.type"])
     def test_whatever_is_there_can_be_removed(self, image, effective, name):
