@@ -84,7 +84,7 @@ def refusal(newest: int) -> str | None:
 def open_file(path: str, flags: int) -> int:
     """Call `os.open`, and use the reserve if no other descriptor is left. Safe in any thread. Raises OSError."""
     try:
-        return os.open(path, flags, 0o644)
+        return os.open(path, flags, 0o600)
     except OSError as error:
         if error.errno != errno.EMFILE:
             raise
@@ -92,7 +92,7 @@ def open_file(path: str, flags: int) -> int:
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
         try:
-            return os.open(path, flags, 0o644)
+            return os.open(path, flags, 0o600)
         finally:
             resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 

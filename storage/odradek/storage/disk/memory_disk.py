@@ -419,8 +419,8 @@ class MemoryDisk:
             elif name and self._names[name] is not None:
                 raise DiskError(path, "is a file")
 
-    def make_private(self, path: str) -> None:
-        """Do nothing, because this disk has no other users."""
+    def make_private(self, path: str) -> bool:
+        return True  # this disk has no other users
 
     def rename(self, old: str, new: str) -> None:
         self.count("rename", old)

@@ -344,7 +344,7 @@ class OsDisk:
             budget.try_to_grow(self.open_files)
             self._evict(budget.allowed)
         try:
-            fd = self.reserves.call(path, os.open, path, flags, 0o644)
+            fd = self.reserves.call(path, os.open, path, flags, 0o600)
         except OSError as error:
             if error.errno != errno.EMFILE:
                 raise
@@ -443,17 +443,21 @@ class OsDisk:
 
     def makedirs(self, path: str) -> None:
         try:
-            self.reserves.call(path, lambda: os.makedirs(path, exist_ok=True))
+            self.reserves.call(path, lambda: os.makedirs(path, 0o700, exist_ok=True))
         except OSError as error:
             raise _translate(path, error) from error
 
-    def make_private(self, path: str) -> None:
+    def make_private(self, path: str) -> bool:
         try:
-            os.chmod(path, os.stat(path).st_mode & ~0o077)
+            mode = os.stat(path).st_mode
+            if mode & 0o077:
+                os.chmod(path, mode & ~0o077)
         except OSError as error:
-            # The directory is another user's, or its file system has no modes.
+            # It is another user's, or its file system has no modes.
             if error.errno not in (errno.EPERM, errno.ENOTSUP):
                 raise _translate(path, error) from error
+            return False
+        return True
 
     def rename(self, old: str, new: str) -> None:
         try:

@@ -147,10 +147,10 @@ class Disk(Protocol):
         """Iterate lazily over the names in a directory. It may miss entries that are added or removed meanwhile."""
 
     def makedirs(self, path: str) -> None:
-        """Make the directory and its parents; it may exist. Raises DiskError."""
+        """Make the directory, for its owner only, and its parents; it may exist. Raises DiskError."""
 
-    def make_private(self, path: str) -> None:
-        """Restrict a directory to its owner, if this process may change its mode. Raises DiskError."""
+    def make_private(self, path: str) -> bool:
+        """Restrict a directory or file to its owner. False if this process may not do that. Raises DiskError."""
 
     def rename(self, old: str, new: str) -> None:
         """Rename atomically, replacing any file at `new`. Close the file first: it keeps its path. Raises DiskError."""
