@@ -226,6 +226,7 @@ class Server:
         await self._open_http_listener()
         await self._open_metadata(identity)
         await node.current()
+        node.certificates.require_trust_stores()
         node.access.on_current()
         node.authenticator.users.on_current()
         if self._quorum is not None and not node.controller.image.cluster_id:

@@ -100,8 +100,8 @@ ROWS = (
     Row("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms", "LONG", "100", "", NOT_APPLICABLE),
     Row("sasl.oauthbearer.jwks.endpoint.url", "STRING", None, "", SUPPORTED,
         doc="URL of the OAuth provider's public keys, which the node uses to verify tokens. The scheme can be"
-        " `https`, `http` or `file`. Always set this URL if you enable `OAUTHBEARER`: without it, the node either"
-        " does not start or accepts unsigned tokens, which anyone can forge. If the provider has a private CA, add"
+        " `https`, `http` or `file`. Without it, a node with `OAUTHBEARER` does not start, except in a test"
+        " with unsigned tokens. If the provider has a private CA, add"
         " the option `ssl.truststore.location` to the JAAS entry of `OAUTHBEARER`. The node respects the variable"
         " `https_proxy`."),
     Row("sasl.oauthbearer.jwt.retriever.class", "CLASS",
@@ -122,7 +122,8 @@ ROWS = (
     Row("sasl.server.callback.handler.class", "CLASS", None, "", SUPPORTED,
         doc="Whether the node checks the signatures of OAuth tokens. With `OAuthBearerValidatorCallbackHandler`, the"
         " node requires signed tokens. With `OAuthBearerUnsecuredValidatorCallbackHandler`, the node accepts"
-        " unsigned OAuth tokens, which anyone can forge. The node also accepts `PlainServerCallbackHandler` and"
+        " unsigned OAuth tokens, which anyone can forge, and does not start if an issuer, an audience or a URL of"
+        " keys is set. The node also accepts `PlainServerCallbackHandler` and"
         " `ScramServerCallbackHandler`, which do not change how it checks passwords."),
     Row("sasl.server.max.receive.size", "INT", "524288", "", SUPPORTED,
         doc="Maximum size in bytes of a request from a client that has not authenticated yet."),

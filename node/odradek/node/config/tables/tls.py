@@ -17,7 +17,7 @@ ROWS = (
     Row("ssl.client.auth", "STRING", "none", "required|requested|none", SUPPORTED, PER_BROKER,
         doc="Whether a client's certificate is mandatory (`required`), optional (`requested`) or not asked for"
         " (`none`). A `SASL_SSL` listener ignores this setting, unless you write it as"
-        " `listener.name.NAME.ssl.client.auth` with that listener's name."),
+        " `listener.name.NAME.ssl.client.auth` with that listener's name. Client certificates need a trust store."),
     Row("ssl.enabled.protocols", "LIST", "TLSv1.2,TLSv1.3", "", SUPPORTED, PER_BROKER,
         doc="The versions of TLS that are allowed."),
     Row("ssl.endpoint.identification.algorithm", "STRING", "https", "", SUPPORTED, PER_BROKER,
@@ -52,8 +52,9 @@ ROWS = (
     Row("ssl.truststore.certificates", "PASSWORD", None, "", SUPPORTED, PER_BROKER,
         doc="Trusted CA certificates as PEM text, as an alternative to ssl.truststore.location."),
     Row("ssl.truststore.location", "STRING", None, "", SUPPORTED, PER_BROKER,
-        doc="Path of the file with the trusted CA certificates. By default, the node uses the operating system's"
-        " CAs, unless a variable such as `KAFKA_OPTS` contains `-Djavax.net.ssl.trustStore=FILE`."),
+        doc="Path of the file with the trusted CA certificates. A variable such as `KAFKA_OPTS` may name it instead,"
+        " with `-Djavax.net.ssl.trustStore=FILE`. Without a trust store, the node checks the servers to which it"
+        " connects against the operating system's CAs, and cannot ask for client certificates."),
     Row("ssl.truststore.password", "PASSWORD", None, "", SUPPORTED, PER_BROKER,
         doc="Password of the trust store."),
     Row("ssl.truststore.type", "STRING", "JKS", "", SUPPORTED, PER_BROKER,

@@ -5,7 +5,9 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING, Final
 
+from odradek.common.addresses import is_loopback
 from odradek.node.config import ConfigError, NodeConfig
+from odradek.node.config.listeners import AMQP_LISTENER, GRPC_LISTENER, HTTP_LISTENER
 from odradek.node.security.authentication import jaas, scram
 from odradek.node.security.authentication.oauth import UnsecuredJwtValidator
 from odradek.node.security.authentication.sasl import OAUTHBEARER, PLAIN, SERVED
@@ -23,6 +25,8 @@ _HANDLERS: Final = (
 )
 _VALIDATORS: Final = ("oauthbearer.DefaultJwtValidator", "oauthbearer.BrokerJwtValidator")
 _JWKS_URL: Final = "sasl.oauthbearer.jwks.endpoint.url"
+_OF_PROVIDER: Final = (_JWKS_URL, "sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.expected.audience")
+"""Whoever gives one of these settings expects that only the tokens of a provider are accepted."""
 
 log = logging.getLogger(__name__)
 
@@ -93,13 +97,33 @@ def _bearer(config: NodeConfig, listener: str, handler: str) -> JwtValidator | U
         from odradek.node.security.authentication.jwks import JwtValidator  # loads PyJWT and cryptography
 
         return JwtValidator(security, entries[0].options if entries else {})
-    if handler not in ("", _UNSECURED) or not entries:
+    named = next((one for one in _OF_PROVIDER if security.text(one, OAUTHBEARER)), None)
+    needs_keys = (
+        f"OAUTHBEARER on the listener {listener} needs {_JWKS_URL}, to check the signatures of tokens"
+    )
+    if named and handler == _UNSECURED:
         raise ConfigError(
-            f"OAUTHBEARER on the listener {listener} needs {_JWKS_URL}, to check the signatures of tokens"
+            f"{security.name_of(named, OAUTHBEARER)} is set, but {_UNSECURED} on the listener {listener} would accept"
+            f" tokens that anybody can forge: remove sasl.server.callback.handler.class, and set {_JWKS_URL}"
         )
+    if named or handler not in ("", _UNSECURED) or not entries:
+        raise ConfigError(needs_keys)
+    if handler != _UNSECURED and not all(map(is_loopback, _hosts_of(config, listener))):
+        raise ConfigError(f"{needs_keys}. Unsigned tokens, which are for tests, need a listener on loopback")
     log.warning(
         "the listener %s accepts OAUTHBEARER tokens without a signature, so anybody can log in under any name: set %s",
         listener,
         _JWKS_URL,
     )
     return UnsecuredJwtValidator(entries[0].options)
+
+
+def _hosts_of(config: NodeConfig, listener: str) -> list[str]:
+    """Returns the hosts at which a listener accepts connections."""
+    of_protocols = {
+        GRPC_LISTENER: [config.grpc_listener, config.grpc_internal],
+        HTTP_LISTENER: [config.http_listener],
+        AMQP_LISTENER: [config.amqp_listener],
+    }
+    hosts = [address[0] for address in of_protocols.get(listener, []) if address]
+    return hosts + [one.host for one in config.listeners if one.name == listener]

@@ -90,6 +90,15 @@ class Certificates:
         self._watched = {listener: self._config(listener) for listener in self.loaded}
         self._wake.set()
 
+    def require_trust_stores(self) -> None:
+        """Raises ConfigError if the stored dynamic settings ask for client certificates without a trust store.
+
+        The listener would otherwise keep the settings of the file, which may ask for no certificate."""
+        for listener in self.loaded:
+            from odradek.node.security.tls.contexts import require_trust_store
+
+            require_trust_store(self._config(listener), listener)
+
     async def catch_up(self) -> None:
         """Return when the listeners use the current dynamic settings, which may be stricter than the file's."""
         self.on_config()

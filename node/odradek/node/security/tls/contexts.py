@@ -108,11 +108,12 @@ def load(config: NodeConfig, listener: str) -> TlsContexts:
     """Reads a listener's key store and trust store, and builds its contexts. Raises ConfigError."""
     security = config.security_of(listener)
     identity, client_auth = read_identity(security), _client_auth(security)
-    if identity is None and (config.is_controller or listener not in config.controller_listener_names):
+    if identity is None and _is_served(config, listener):
         raise ConfigError(
             f"the listener {listener} uses {security.protocol} and has no key: set ssl.keystore.location,"
             " or ssl.keystore.key and ssl.keystore.certificate.chain"
         )
+    require_trust_store(config, listener)
     chain, trusted = identity.chain if identity else [], read_trusted(security)
     if cause := "; ".join(filter(None, (one.weakness() for one in chain))):  # OpenSSL may not check
         raise ConfigError(f"{key_store_name(security)} cannot be used: {cause}")
@@ -140,6 +141,23 @@ def load(config: NodeConfig, listener: str) -> TlsContexts:
     )  # fmt: skip
 
 
+def require_trust_store(config: NodeConfig, listener: str) -> None:
+    """Raises ConfigError if a listener asks for client certificates, and names no CAs that may issue them."""
+    security = config.security_of(listener)
+    has_store = security.text("ssl.truststore.location") or security.text("ssl.truststore.certificates")
+    if _client_auth(security) != "none" and not has_store and _is_served(config, listener):
+        raise ConfigError(
+            f"{security.name_of('ssl.client.auth')}={_client_auth(security)} needs a trust store for the listener"
+            f" {listener}, or anybody with a certificate of a public CA could connect: set ssl.truststore.location to"
+            " the file with the CA of your clients"
+        )
+
+
+def _is_served(config: NodeConfig, listener: str) -> bool:
+    """False for the controllers' listener on a node that only connects to it."""
+    return config.is_controller or listener not in config.controller_listener_names
+
+
 def client_context(security: ListenerSecurity) -> ssl.SSLContext:
     """Builds the context of a client that is no node, and may have no key. Raises ConfigError."""
     identity = read_identity(security)
@@ -164,7 +182,7 @@ def _context(
     try:
         if trusted:
             context.load_verify_locations(cadata=pem_of(trusted).decode())
-        elif context.verify_mode != ssl.CERT_NONE:
+        elif side == ssl.PROTOCOL_TLS_CLIENT:
             context.set_default_verify_paths()
     except ssl.SSLError:
         raise ConfigError(f"{trust_store_name(security)} cannot be used: a certificate is damaged") from None

@@ -53,6 +53,9 @@ SASL = {"listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT"}
 SHA512 = scram.MECHANISMS["SCRAM-SHA-512"]
 METADATA = MetadataRequest(topics=[])
 REAUTH = {"connections.max.reauth.ms": 60_000}
+UNSECURED = {"sasl.jaas.config": f"{OAUTH};"} | {
+    f"sasl.oauthbearer.{name}": "" for name in ("jwks.endpoint.url", "expected.issuer", "expected.audience")
+}
 
 
 @pytest.fixture(scope="module")
@@ -507,8 +510,7 @@ async def test_a_broker_logs_in_while_a_client_at_its_address_has_the_last_place
 
 @pytest.mark.ci
 async def test_a_pooled_connection_is_replaced_before_its_session_expires(start):
-    unsecured = {"sasl.oauthbearer.jwks.endpoint.url": "", "sasl.jaas.config": f"{OAUTH};"}
-    node = await start(unsecured | {"connections.max.reauth.ms": 1000})
+    node = await start(UNSECURED | {"connections.max.reauth.ms": 1000})
     with contextlib.closing(
         peers_of(node, "OAUTHBEARER", f"{OAUTH} unsecuredLoginStringClaim_sub=node")
     ) as peers:
@@ -518,8 +520,7 @@ async def test_a_pooled_connection_is_replaced_before_its_session_expires(start)
 
 
 async def test_a_link_is_only_for_a_broker_and_ends_with_its_session(start):
-    unsecured = {"sasl.oauthbearer.jwks.endpoint.url": "", "sasl.jaas.config": f"{OAUTH};"}
-    node = await start(unsecured | {"connections.max.reauth.ms": 60_000})
+    node = await start(UNSECURED | {"connections.max.reauth.ms": 60_000})
     peers = peers_of(node, "OAUTHBEARER", f"{OAUTH} unsecuredLoginStringClaim_sub=node")
     with (
         contextlib.closing(peers),

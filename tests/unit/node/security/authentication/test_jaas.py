@@ -10,7 +10,9 @@ HANDLER = "listener.name.outside.oauthbearer.sasl.server.callback.handler.class"
 KAFKAS = "org.apache.kafka.common.security.oauthbearer"
 OAUTHBEARER = {"sasl.enabled.mechanisms": "OAUTHBEARER"}
 KEYS = OAUTHBEARER | {"sasl.oauthbearer.jwks.endpoint.url": "file:/nowhere/keys.json"}
-UNSECURED = OAUTHBEARER | {"listener.name.outside.oauthbearer.sasl.jaas.config": f"{OAUTH};"}
+WITHOUT_KEYS = OAUTHBEARER | {"listener.name.outside.oauthbearer.sasl.jaas.config": f"{OAUTH};"}
+UNSECURED = WITHOUT_KEYS | {"listeners": "OUTSIDE://127.0.0.1:9092"}
+ASKS_FOR_UNSIGNED = {HANDLER: f"{KAFKAS}.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler"}
 
 
 def config(settings):
@@ -66,6 +68,10 @@ def test_the_setting_counts_before_the_listeners_section_and_that_before_the_com
         (UNSECURED | {HANDLER: "com.example.Handler"}, f"{HANDLER}=com.example.Handler"),
         (UNSECURED | {HANDLER: f"{KAFKAS}.OAuthBearerValidatorCallbackHandler"}, "jwks.endpoint.url"),
         (OAUTHBEARER, "jwks.endpoint.url"),
+        (WITHOUT_KEYS, "need a listener on loopback"),
+        (UNSECURED | {"sasl.oauthbearer.expected.issuer": "a"}, "jwks.endpoint.url"),
+        (UNSECURED | {"listener.name.outside.sasl.oauthbearer.expected.audience": "a"}, "jwks.endpoint.url"),
+        (UNSECURED | KEYS | ASKS_FOR_UNSIGNED, "anybody can forge"),
         (KEYS, "needs sasl.oauthbearer.expected.audience"),
         (KEYS | {"sasl.oauthbearer.expected.audience": "a"}, "needs sasl.oauthbearer.expected.issuer"),
         (
@@ -80,6 +86,13 @@ def test_a_listener_that_cannot_work_says_why_and_quotes_no_password(settings, w
         passwords(settings)
     assert words in str(raised.value)
     assert "hunter2" not in str(raised.value)
+
+
+def test_unsigned_tokens_beyond_loopback_need_kafkas_handler_also_on_a_listener_that_inherits_them():
+    settings = UNSECURED | {"odradek.grpc.listener": "0.0.0.0:50051"}
+    with pytest.raises(ConfigError, match="GRPC needs"):
+        ListenerMechanisms(config(settings), "GRPC")
+    assert ListenerMechanisms(config(settings | ASKS_FOR_UNSIGNED), "GRPC").bearer is not None
 
 
 def test_gssapi_beside_another_mechanism_and_unsecured_tokens_are_warned_of(caplog):

@@ -103,6 +103,12 @@ def test_with_sasl_only_the_listener_s_own_client_auth_counts(ca):
     assert loaded(ca, own, "SASL_SSL").server_context.verify_mode == ssl.CERT_REQUIRED
 
 
+@pytest.mark.parametrize("client_auth", ["required", "requested"])
+def test_client_certificates_need_a_trust_store(ca, client_auth):
+    with pytest.raises(ConfigError, match="needs a trust store"):
+        loaded(ca, {"ssl.client.auth": client_auth, "ssl.truststore.location": ""})
+
+
 def test_a_requested_certificate_may_be_missing_but_not_wrong(ca, tmp_path):
     tls = loaded(ca, {"ssl.client.auth": "requested"})
     for identity, principal in (None, "User:ANONYMOUS"), (ca.issue("CN=a,O=b"), "User:CN=a,O=b"):

@@ -11,7 +11,7 @@ from tests.support.security.pki import PASSWORD, Authority
 from tests.support.security.tls_changes import TLS_CHANGES
 from tests.unit.node.whole_node import ask
 
-from odradek.node.config import NodeConfig
+from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.security.tls import transport
 from odradek.node.security.tls.certificates import Certificates
 from odradek.node.server.server import Server
@@ -112,3 +112,27 @@ async def test_a_setting_does_what_it_says(tmp_path, monkeypatch, change, effect
             await expect(after)
         finally:
             await broker.stop()
+
+
+@pytest.mark.ci
+async def test_no_change_at_runtime_asks_for_certificates_without_a_trust_store(tmp_path):
+    disk, required = VolatileDisk(), {"ssl.client.auth": "required"}
+    file = Authority(tmp_path).node_properties() | {"log.dirs": ROOT, "odradek.coordinator.shards": "1"}
+    file["listeners"] = "PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0"
+    without_store = file | {"ssl.truststore.location": ""}
+
+    async def change(settings):
+        broker = Server(NodeConfig(settings), memory_ports(disk))
+        await broker.start()
+        try:
+            await alter(broker, required, 0)
+        finally:
+            await broker.stop()
+
+    with pytest.raises(AssertionError, match="needs a trust"):
+        await change(without_store)
+    await change(file)
+    with pytest.raises(
+        ConfigError, match="needs a trust store"
+    ):  # the change is stored, and cannot be obeyed
+        await change(without_store)
