@@ -53,11 +53,20 @@ auth:
   # The entry of that secret that has delegation.token.secret.key. `odradek user key` and `odradek token` need it.
   tokenSecretKey: ""
 
+networkPolicy:
+  # Without `auth`, a NetworkPolicy admits only the clients that have the label NAME-client=true in the release's
+  # namespace, where NAME is that of the service, and these further ones. Each may read and delete everything.
+  clients: []
+    # - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: billing}}
+    #   podSelector: {matchLabels: {app: invoices}}
+
 serviceMonitor:
   # For the Prometheus operator.
   enabled: false
   interval: 15s
   labels: {}
+  # Without `auth`: the NetworkPolicy opens port 9644 to the pods of Prometheus in this namespace.
+  prometheusNamespace: monitoring
   # With `auth`: an entry of its secret. The user needs Describe on the cluster.
   user: prometheus
 
@@ -66,7 +75,8 @@ backup:
   # cluster that writes to the same location.
   run: ""
   # One of these: s3://BUCKET/PREFIX, or a PersistentVolumeClaim that exists. With a claim, the location in the pod is
-  # /backups/data. A NetworkPolicy must let that pod (app.kubernetes.io/name: odradek-backup) reach the brokers' port 50051.
+  # /backups/data. A NetworkPolicy of your own must let that pod (app.kubernetes.io/name: odradek-backup) reach the
+  # brokers' port 50051.
   location: ""
   claimName: ""
   # For `create`: the interval, and for how many days a backup is kept.

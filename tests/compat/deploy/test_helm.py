@@ -186,11 +186,31 @@ def test_the_trial_start_fails_if_a_node_would_not_start(settings, said, tmp_pat
 
 
 @pytest.mark.usefixtures("namespaces")
-def test_the_trial_start_only_warns_of_a_misspelled_name(tmp_path):
+def test_the_trial_start_fails_for_a_misspelled_name(tmp_path):
     objects = rendered({"settings": {"log.retention.huors": 24}})
     with Pods(["odradek-0"], tmp_path) as pods:
-        assert pods.run_job("odradek-0", trial_of(objects)) == 0
-        assert "log.retention.huors is not a known setting and is ignored" in pods.log("odradek-0")
+        assert pods.run_job("odradek-0", trial_of(objects)) == 1
+        assert "did you mean log.retention.hours?" in pods.log("odradek-0")
+
+
+def test_without_passwords_only_the_charts_pods_and_named_clients_are_admitted():
+    def is_admitted(labels):
+        return any(peer["podSelector"]["matchLabels"].items() <= labels.items() for peer in clients["from"])
+
+    billing = {"podSelector": {"matchLabels": {"app": "billing"}}}
+    backup = {"backup": {"run": "create", "location": "s3://backups/a"}}
+    objects = rendered(SEPARATE | MONITORED | backup | {"networkPolicy": {"clients": [billing]}})
+    policy = objects["NetworkPolicy", "odradek"]["spec"]
+    clients, prometheus = policy["ingress"]
+    for pod in pods_of(objects).values():
+        assert policy["podSelector"]["matchLabels"].items() <= pod["metadata"]["labels"].items()
+        assert is_admitted(pod["metadata"]["labels"])
+    assert is_admitted(objects["Deployment", "odradek-backup"]["spec"]["template"]["metadata"]["labels"])
+    assert is_admitted({"odradek-client": "true"}) and is_admitted({"app": "billing"})
+    assert not is_admitted({"app": "other"})
+    assert prometheus["ports"] == [{"port": 9644}]
+    assert rendered({"networkPolicy": None}) == rendered({})  # as with --reuse-values from an earlier chart
+    assert ("NetworkPolicy", "odradek") not in rendered(SECURED)
 
 
 @pytest.mark.parametrize(("value", "kind"), [("configMapName", "configMap"), ("secretName", "secret")])
