@@ -433,14 +433,10 @@ def _default_replicas(facts: Facts) -> Iterator[DoctorFinding]:
     """Find a cluster of several hosts that has kept the default of the releases before 0.6.0."""
     hosts = {min((node.node_id, *node.same_host_ids)) for node in facts.nodes}
     if facts.defaults_to_one_replica and len(hosts) > 1:
-        # With a factor in the settings, new queues no longer get a minimum of two by themselves.
-        settings = "default.replication.factor=3 and min.insync.replicas=2"
-        if len(hosts) == 2:
-            settings = "default.replication.factor=2"
         yield DoctorFinding(  # only a note, because `_replication` warns as soon as there is such a topic
             "note", "replication", "cluster",
             f"A new topic gets one replica by default, although the cluster has {len(hosts)} hosts.",
-            f"Set {settings} on all nodes, the controllers too.",
+            f"Set default.replication.factor={min(len(hosts), 3)} on all nodes, the controllers too.",
         )  # fmt: skip
 
 
@@ -455,8 +451,6 @@ def _replication(facts: Facts) -> _Found:
             topics["single"][one.topic] = None
         elif len(one.replicas) <= (one.min_in_sync or 1):
             topics["tight"][one.topic] = None
-        elif len(one.replicas) - len(one.adding_replicas) >= 3 and one.min_in_sync == 1:
-            topics["loose"][one.topic] = None
         if len({hosts.get(replica, replica) for replica in one.replicas}) < len(one.replicas):
             topics["together"][one.topic] = None
         if one.min_in_sync is None:
@@ -475,13 +469,6 @@ def _replication(facts: Facts) -> _Found:
             f"{_topics(tight)} partitions with no more replicas than min.insync.replicas: writes with acks=all are"
             " rejected while one of their nodes is down.",
             "Give them more replicas with `odradek topic set-replicas TOPIC N`, or lower min.insync.replicas.",
-        )  # fmt: skip
-    if loose := sorted(topics["loose"]):
-        yield DoctorFinding(  # only a note, because 1 is the default, as in Kafka
-            "note", "replication", few(loose),
-            f"{_topics(loose)} min.insync.replicas=1: while the other replicas are down or behind, a write with"
-            " acks=all is stored on only one disk.",
-            "To reject such writes, run `odradek config set topic:TOPIC min.insync.replicas=2`.",
         )  # fmt: skip
     if together := sorted(topics["together"]):
         yield DoctorFinding(

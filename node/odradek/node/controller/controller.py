@@ -35,7 +35,12 @@ from odradek.node.controller.queues import amqp_authorization, amqp_topology
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.controller.state import MetadataState
 from odradek.node.controller.topics import topics
-from odradek.node.controller.topics.default_replicas import do_schemas_lag, replicate_schemas, topic_defaults
+from odradek.node.controller.topics.default_replicas import (
+    do_schemas_lag,
+    replicate_schemas,
+    topic_defaults,
+    with_minimum_of_brokers,
+)
 from odradek.node.metadata.data_levels import RELEASE_0_6_LEVEL
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import BrokerImage, MetadataImage
@@ -138,7 +143,7 @@ class Controller:
 
     def rules_of(self, image: MetadataImage) -> RulesOf:
         """Return a function that gives each topic's election rules, according to the configs in `image`."""
-        return lambda topic: self.effective_configs.topic_rules(image, topic)
+        return lambda topic: with_minimum_of_brokers(image, self.effective_configs.topic_rules(image, topic))
 
     def subscribe(self, listener: ImageListener) -> None:
         """Call `listener(delta, image)` with the current metadata and on every change, once this node has caught up."""

@@ -177,7 +177,16 @@ class PartitionImage(NamedTuple):
     def needed_in_sync(self, min_insync_replicas: int) -> int:
         """How large the ISR must be to commit records: the setting, but at most the number of replicas. Those that a
         reassignment adds do not count, or a partition with one replica would stop while it moves."""
-        return min(min_insync_replicas, len(self.replicas) - len(self.adding_replicas))
+        count = len(self.replicas) - len(self.adding_replicas)
+        return min(min_insync_replicas or default_min_insync(count), count)
+
+
+def default_min_insync(replica_count: int) -> int:
+    """Return the `min.insync.replicas` of a partition for which neither its topic nor the cluster sets one.
+
+    With a minimum of one, a leader that is left alone would acknowledge records that only its disk has. Two replicas
+    keep that minimum, or every restart would stop the writes."""
+    return 2 if replica_count >= 3 else 1
 
 
 def is_under_replicated(partition: PartitionImage) -> bool:
@@ -207,6 +216,10 @@ class TopicImage:
         self.name = name
         self.topic_id = topic_id
         self.partitions = partitions
+
+    def fewest_replicas(self) -> int:
+        """Return the smallest number of replicas of a partition, without those that a reassignment adds."""
+        return min((len(one.replicas) - len(one.adding_replicas) for one in self.partitions), default=1)
 
     def __eq__(self, other: object) -> bool:
         return self is other or (

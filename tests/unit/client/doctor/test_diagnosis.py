@@ -368,11 +368,6 @@ def test_the_rules_pause_at_each_partition():
     assert len(list(diagnose_in_steps(_with(partitions=partitions)))) > 2 * len(partitions)
 
 
-def test_three_replicas_of_which_one_may_acknowledge_get_a_note():
-    found = _only(_with(partitions=(PartitionFact("orders", 0, 1, (1, 2, 3), (1, 2, 3), min_in_sync=1),)))
-    assert (found.severity, found.subject) == ("note", "orders") and "min.insync.replicas=1" in found.problem
-
-
-def test_the_advice_on_default_replicas_keeps_the_minimum_that_new_queues_get():
+def test_the_advice_on_default_replicas_names_the_number():
     (finding,) = diagnose(replace(HEALTHY, defaults_to_one_replica=True))
-    assert "default.replication.factor=3 and min.insync.replicas=2" in finding.advice
+    assert "default.replication.factor=3 on all nodes" in finding.advice

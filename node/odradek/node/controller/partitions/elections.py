@@ -63,6 +63,7 @@ class TopicRules(NamedTuple):
     """The topic configs that elections obey: `min.insync.replicas` and `unclean.leader.election.enable`."""
 
     min_insync_replicas: int = 1
+    """0 if it follows the number of replicas (`PartitionImage.needed_in_sync`)."""
     unclean: bool = False
     is_trimmed_by_queue: bool = False
 

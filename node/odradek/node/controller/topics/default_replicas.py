@@ -14,7 +14,7 @@ from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.node.config import NodeConfig
-from odradek.node.controller.partitions.elections import RulesOf
+from odradek.node.controller.partitions.elections import RulesOf, TopicRules
 from odradek.node.controller.partitions.reassignment import NewReassignment, alter_reassignments
 from odradek.node.controller.topics.topics import DefaultReplicas, TopicDefaults
 from odradek.node.metadata.image import BrokerImage, MetadataImage, PartitionImage, ResourceType
@@ -69,6 +69,15 @@ def _replication(image: MetadataImage, config: NodeConfig) -> DefaultReplicas:
     if count < _REPLICAS_MAX or config.is_set(_MIN_IN_SYNC) or _has_broker_with_minimum(image):
         return DefaultReplicas(count)
     return DefaultReplicas(count, {_MIN_IN_SYNC: "2"})
+
+
+def with_minimum_of_brokers(image: MetadataImage, rules: TopicRules) -> TopicRules:
+    """Return the controller's `rules` of a topic, without the default minimum if a broker has one of its own.
+
+    The controller does not know that number. If it demanded more, eligible leader replicas would stop the writes."""
+    if rules.min_insync_replicas == 0 and _has_broker_with_minimum(image):
+        return rules._replace(min_insync_replicas=1)
+    return rules
 
 
 def _has_broker_with_minimum(image: MetadataImage) -> bool:

@@ -11,7 +11,12 @@ from odradek.node.controller.brokers import brokers
 from odradek.node.controller.configs.effective_configs import EffectiveConfigs
 from odradek.node.controller.partitions.reassignment import NewReassignment, alter_reassignments
 from odradek.node.controller.topics import topics
-from odradek.node.controller.topics.default_replicas import do_schemas_lag, replicate_schemas, topic_defaults
+from odradek.node.controller.topics.default_replicas import (
+    do_schemas_lag,
+    replicate_schemas,
+    topic_defaults,
+    with_minimum_of_brokers,
+)
 from odradek.node.metadata.image import CORDON, ResourceType
 from odradek.node.metadata.records import ConfigRecord
 from odradek.node.metadata.topic_names import SCHEMAS_CONFIGS
@@ -31,17 +36,25 @@ def cordon(world, broker_id):
     world.commit([ConfigRecord.of(ResourceType.BROKER, str(broker_id), {CORDON: "*"})])
 
 
+def rules_of(world, settings=None):
+    """The election rules of a controller with these settings."""
+    configs = EffectiveConfigs(NodeConfig(settings or {}))
+    return lambda topic: with_minimum_of_brokers(world.image, configs.topic_rules(world.image, topic))
+
+
+def needed(world, settings=None):
+    return world.at("jobs").needed_in_sync(rules_of(world, settings)("jobs").min_insync_replicas)
+
+
 def created(world, configs=QUEUE, replicas=-1, settings=None):
-    """The number of replicas of a new topic, and its own min.insync.replicas."""
+    """The number of replicas of a new topic, and how many of them must be in sync."""
     defaults = topic_defaults(world.image, EffectiveConfigs(NodeConfig(settings or {})).node(world.image))
     new = topics.NewTopic("jobs", 1, replicas, configs=configs)
     world.run(lambda image: topics.create_topics(image, [new], defaults, lambda _: None, Random(1)))
-    return len(world.at("jobs").replicas), world.image.config(ResourceType.TOPIC, "jobs").get(MINIMUM)
+    return len(world.at("jobs").replicas), needed(world, settings)
 
 
-@pytest.mark.parametrize(
-    ("hosts", "expected"), [(1, (1, None)), (2, (2, None)), (3, (3, "2")), (5, (3, "2"))]
-)
+@pytest.mark.parametrize(("hosts", "expected"), [(1, (1, 1)), (2, (2, 1)), (3, (3, 2)), (5, (3, 2))])
 @pytest.mark.parametrize("configs", [QUEUE, {}])
 def test_a_topic_gets_a_replica_on_each_host_up_to_three(hosts, configs, expected):
     assert created(ImageWorld(range(1, hosts + 1)), configs) == expected
@@ -50,11 +63,11 @@ def test_a_topic_gets_a_replica_on_each_host_up_to_three(hosts, configs, expecte
 @pytest.mark.parametrize(
     ("asked", "expected"),
     [
-        ({"configs": QUEUE}, (3, "2")),
-        ({"configs": {"errors.deadletterqueue.group.enable": " TRUE"}}, (3, "2")),
-        ({"configs": {}}, (1, None)),
-        ({"configs": {"odradek.queue.enable": "false"}}, (1, None)),
-        ({"configs": {}, "settings": {"default.replication.factor": "2"}}, (2, None)),
+        ({"configs": QUEUE}, (3, 2)),
+        ({"configs": {"errors.deadletterqueue.group.enable": " TRUE"}}, (3, 2)),
+        ({"configs": {}}, (1, 1)),
+        ({"configs": {"odradek.queue.enable": "false"}}, (1, 1)),
+        ({"configs": {}, "settings": {"default.replication.factor": "2"}}, (2, 1)),
     ],
 )
 def test_in_an_upgraded_cluster_only_the_topics_of_queues_get_them(asked, expected, monkeypatch):
@@ -65,12 +78,13 @@ def test_in_an_upgraded_cluster_only_the_topics_of_queues_get_them(asked, expect
 @pytest.mark.parametrize(
     ("asked", "expected"),
     [
-        ({"configs": {}, "settings": {"default.replication.factor": "1"}}, (1, None)),
-        ({"replicas": 1}, (1, None)),
-        ({"settings": {"default.replication.factor": "1"}}, (1, None)),
-        ({"settings": {"default.replication.factor": "3"}}, (3, None)),
-        ({"settings": {MINIMUM: "1"}}, (3, None)),
-        ({"configs": QUEUE | {MINIMUM: "1"}}, (3, "1")),
+        ({"configs": {}, "settings": {"default.replication.factor": "1"}}, (1, 1)),
+        ({"replicas": 1}, (1, 1)),
+        ({"replicas": 3}, (3, 2)),
+        ({"settings": {"default.replication.factor": "1"}}, (1, 1)),
+        ({"settings": {"default.replication.factor": "3"}}, (3, 2)),
+        ({"settings": {MINIMUM: "1"}}, (3, 1)),
+        ({"configs": QUEUE | {MINIMUM: "1"}}, (3, 1)),
     ],
 )
 def test_a_named_number_is_obeyed(asked, expected):
@@ -79,7 +93,7 @@ def test_a_named_number_is_obeyed(asked, expected):
 
 @pytest.mark.parametrize(
     ("registered", "expected"),
-    [({"default_replication_factor": 1}, (1, None)), ({"sets_min_insync_replicas": True}, (3, None))],
+    [({"default_replication_factor": 1}, (1, 1)), ({"sets_min_insync_replicas": True}, (3, 1))],
 )
 def test_a_number_in_the_file_of_a_broker_is_obeyed(registered, expected):
     world = ImageWorld((1, 2))
@@ -91,27 +105,45 @@ def test_a_number_in_the_file_of_a_broker_is_obeyed(registered, expected):
 def test_a_minimum_that_was_set_at_runtime_is_obeyed(resource, text):
     world = ImageWorld()
     world.commit([ConfigRecord.of(ResourceType.BROKER, resource, {MINIMUM: text})])
-    assert created(world) == (3, None)
+    assert created(world) == (3, 1)
 
 
 def test_a_broker_that_is_down_counts():
     world = ImageWorld()
     world.fence(3)
-    assert created(world) == (3, "2")
+    assert created(world) == (3, 2)
     assert sorted(world.at("jobs").isr) == [1, 2]
 
 
 def test_a_cordoned_broker_does_not_count():
     world = ImageWorld()
     cordon(world, 3)
-    assert created(world) == (2, None)
+    assert created(world) == (2, 1)
 
 
 def test_the_processes_of_a_host_count_once():
     world = ImageWorld((1,))
     join(world, 2, first_process_id=1)
     join(world, 3, first_process_id=1)
-    assert created(world) == (1, None)
+    assert created(world) == (1, 1)
+
+
+def test_the_minimum_follows_the_replicas_when_a_reassignment_ends():
+    def move(*replicas):
+        moves = [NewReassignment("jobs", 0, replicas)]
+        world.run(lambda image: alter_reassignments(image, moves, rules_of(world)))
+
+    world = ImageWorld()
+    world.rules = rules_of(world)("jobs")
+    world.create("jobs", (1,))
+    move(1, 2, 3)
+    assert needed(world) == 1
+    world.propose("jobs", (1, 2, 3))
+    assert needed(world) == 2
+    world.propose("jobs", (1,))
+    assert world.at("jobs").eligible_leader_replicas == (2, 3)
+    move(1)
+    assert (needed(world), world.at("jobs").eligible_leader_replicas) == (1, ())
 
 
 def with_schemas(broker_ids, replicas):
@@ -143,7 +175,7 @@ def test_the_schemas_follow_a_cluster_that_grows_up_to_three_hosts():
         join(world, broker_id)
         assert follow(world) == expected
         assert not do_schemas_lag(world.image)
-    assert created(world, {}) == (3, "2")
+    assert created(world, {}) == (3, 2)
 
 
 def test_the_schemas_wait_for_a_broker_that_is_down_and_for_a_move():

@@ -20,6 +20,7 @@ from odradek.node.metadata.image import (
     PartitionImage,
     ResourceType,
     TopicImage,
+    default_min_insync,
     is_under_replicated,
 )
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
@@ -53,7 +54,8 @@ async def list_topics(call: GrpcCall, request: pb.ListTopicsRequest) -> pb.ListT
             topic = _topic(by_name[name])
             if request.include_configs and is_allowed(call, Operation.DESCRIBE_CONFIGS, name):
                 topic.configs.update(call.node.image.config(ResourceType.TOPIC, name))
-                topic.min_in_sync_replicas = call.node.log_config(name).min_insync_replicas
+                given = call.node.log_config(name).min_insync_replicas
+                topic.min_in_sync_replicas = given or default_min_insync(by_name[name].fewest_replicas())
             elif request.include_configs:
                 topic.min_in_sync_replicas = -1
             answer.topics.append(topic)
