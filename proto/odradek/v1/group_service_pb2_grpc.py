@@ -69,6 +69,7 @@ class GroupServiceServicer:
 
     def ListGroups(self, request, context):
         """Lists groups, sorted by name. The result omits details such as members and rebalances, which GetGroup returns.
+        The caller sees only the groups on which it has the Describe permission.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -575,10 +575,12 @@ class ListPoliciesResponse(_message.Message):
 
 class SetPolicyRequest(_message.Message):
     def _response(self) -> SetPolicyResponse: ...
-    __slots__ = ("policy",)
+    __slots__ = ("policy", "replace")
     POLICY_FIELD_NUMBER: _ClassVar[int]
+    REPLACE_FIELD_NUMBER: _ClassVar[int]
     policy: AmqpPolicy
-    def __init__(self, policy: _Optional[_Union[AmqpPolicy, _Mapping]] = ...) -> None: ...
+    replace: bool
+    def __init__(self, policy: _Optional[_Union[AmqpPolicy, _Mapping]] = ..., replace: _Optional[bool] = ...) -> None: ...
 
 class SetPolicyResponse(_message.Message):
     __slots__ = ("notes",)

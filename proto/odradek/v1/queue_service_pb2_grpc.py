@@ -206,8 +206,7 @@ class QueueServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ListQueues(self, request, context):
-        """Lists queues, sorted by name. A caller with the Describe permission on the cluster sees all queues. Other callers
-        see only the queues on whose groups they have Describe.
+        """Lists queues, sorted by name. The caller sees only the queues on whose groups it has the Describe permission.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

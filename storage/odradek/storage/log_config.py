@@ -121,7 +121,8 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
      "Minimum age that a record must reach before compaction may remove it."),
     ("min.insync.replicas", "INT", "1", ">=1", "min.insync.replicas",
      "Minimum number of in-sync replicas that a partition needs to accept writes with `acks=all`. If the value"
-     " exceeds the partition's number of replicas, such writes need all its replicas to be in sync."),
+     " exceeds the partition's number of replicas, such writes need all its replicas to be in sync. If neither the"
+     " topic nor the cluster sets it, it is 2 for a partition with at least three replicas, and 1 for any other."),
     ("odradek.queue.enable", "BOOLEAN", "false", "", "",
      "Whether the topic supports the extra options of queue messages: a delay, an expiry time, a priority, a tenant"
      " (customer name) and a route (a label by which queues select messages). Once enabled,"
@@ -216,6 +217,7 @@ class LogConfig:
     min_cleanable_dirty_ratio: float = 0.5
     min_compaction_lag_ms: int = 0
     min_insync_replicas: int = 1
+    """0 on a node where nobody has set it. Then it follows the number of a partition's replicas."""
     preallocate: bool = False
     queue_enable: bool = False
     queue_keep_unfinished: bool = True

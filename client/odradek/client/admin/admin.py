@@ -487,9 +487,11 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
             for message in page.policies:
                 yield policy_of(message)
 
-    async def set_policy(self, policy: AmqpPolicy) -> list[str]:
-        """Create or replace a policy, which acts at once. Returns a note for each part of it that has no effect."""
-        return list((await self._call(queue_pb.SetPolicyRequest(policy=policy_message(policy)))).notes)
+    async def set_policy(self, policy: AmqpPolicy, *, replace: bool = False) -> list[str]:
+        """Create a policy, which acts at once. Returns a note for each part of it that has no effect. A different
+        policy of the same name is replaced only with `replace`."""
+        request = queue_pb.SetPolicyRequest(policy=policy_message(policy), replace=replace)
+        return list((await self._call(request)).notes)
 
     async def delete_policy(self, name: str, *, virtual_host: str = "/") -> None:
         """Delete a policy. Its queues and exchanges get the next policy that matches them, if there is one."""
@@ -574,10 +576,12 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         request = transaction_pb.GetTransactionRequest(transactional_id=transactional_id)
         return transaction_of((await self._call(request)).transaction)
 
-    async def terminate_transaction(self, transactional_id: str) -> None:
-        """Abort a producer's open transaction. The producer then gets FencedError. The call raises an error whose
-        `reason` is INVALID_TXN_STATE if no transaction is open."""
-        request = transaction_pb.TerminateTransactionRequest(transactional_id=transactional_id)
+    async def terminate_transaction(self, transactional_id: str, *, start_time_ms: int | None = None) -> None:
+        """Abort a producer's open transaction. The producer then gets FencedError. Pass the `start_time_ms` of a
+        `Transaction` to abort only that one. If it is not open, the error's `reason` is INVALID_TXN_STATE."""
+        request = transaction_pb.TerminateTransactionRequest(
+            transactional_id=transactional_id, start_time_ms=start_time_ms
+        )
         await self._call_once(request)
 
     # -- the cluster
@@ -724,7 +728,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         await self._call(security_pb.SetUserRequest(name=name, password=password))
 
     async def delete_user(self, name: str) -> None:
-        """Delete a user's password, access keys and tokens, and close its connections. Its ACLs and quotas stay."""
+        """Delete a user with its ACLs, quotas, access keys and tokens, and close its connections."""
         await self._call_once(security_pb.DeleteUserRequest(name=name))
 
     async def disconnect_user(self, name: str) -> list[NodeDisconnection]:

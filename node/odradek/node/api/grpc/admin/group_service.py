@@ -118,9 +118,8 @@ async def _groups_at(
     answer = pb.ListGroupsResponse()
     try:
         listed = await call.send_to(node, asked, LIST_TIMEOUT_S)
-        page, answer.next_page_token = await run(
-            paging.take(drained(listed.groups), lambda one: (one.group_id,))
-        )
+        groups = await run(_describable(call, listed))
+        page, answer.next_page_token = await run(paging.take(drained(groups), lambda one: (one.group_id,)))
         assignors = await _assignors(call, node, page) if with_assignors else {}
         for group in page:
             answer.groups.add(
@@ -141,6 +140,16 @@ async def _groups_at(
     except StatusError as refusal:
         answer.errors.append(error_message(ErrorCode[refusal.reason], f"node {node}: {refusal.message}"))
     return answer
+
+
+def _describable(call: GrpcCall, listed: ListGroupsResponse) -> Steps[list[ListGroupsResponse.ListedGroup]]:
+    """Return the groups that the caller may describe. Kafka's ListGroups shows all with Describe on the cluster."""
+    groups = []
+    for group in drained(listed.groups):
+        if call.node.access.allows(call.context, Operation.DESCRIBE, Resource.GROUP, group.group_id):
+            groups.append(group)
+        yield
+    return groups
 
 
 async def _assignors(

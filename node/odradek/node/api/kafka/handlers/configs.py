@@ -39,7 +39,7 @@ from odradek.node.controller.configs.configs import (
 from odradek.node.controller.configs.resource_definitions import client_metrics_definitions
 from odradek.node.controller.topics.default_replicas import topic_defaults
 from odradek.node.metadata.data_levels import RULES_LEVEL, VALIDATION_LEVEL
-from odradek.node.metadata.image import Configs, ResourceType
+from odradek.node.metadata.image import Configs, ResourceType, default_min_insync
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.node import Node
 from odradek.node.queues.catalog.bindings import require_no_loss
@@ -127,13 +127,21 @@ def _result(
     )
 
 
-def described_topic(overrides: Configs, config: NodeConfig) -> list[ConfigEntry]:
-    return _topic_entries(tuple(overrides.items()), config)
+def described_topic(overrides: Configs, config: NodeConfig, replica_count: int = 1) -> list[ConfigEntry]:
+    return _topic_entries(tuple(overrides.items()), config, default_min_insync(replica_count))
 
 
 @lru_cache(maxsize=16)
-def _topic_entries(overrides: tuple[tuple[str, str], ...], config: NodeConfig) -> list[ConfigEntry]:
-    return topic_entries(dict(overrides), config)
+def _topic_entries(
+    overrides: tuple[tuple[str, str], ...], config: NodeConfig, default_minimum: int
+) -> list[ConfigEntry]:
+    def fitted(entry: ConfigEntry) -> ConfigEntry:
+        if entry.name != "min.insync.replicas" or entry.source is not ConfigSource.DEFAULT_CONFIG:
+            return entry
+        text = str(default_minimum)
+        return entry._replace(value=text, synonyms=((entry.name, text, entry.source),))
+
+    return list(map(fitted, topic_entries(dict(overrides), config)))
 
 
 def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[ConfigEntry] | _CodeAndMessage:
@@ -143,9 +151,9 @@ def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[Config
             return ErrorCode.INVALID_TOPIC_EXCEPTION, wrong
         if name in node.internal_topics.names():
             return described_topic({"cleanup.policy": "compact"}, config)
-        if node.image.topic(name) is None:
+        if (topic := node.image.topic(name)) is None:
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{name}'"
-        return described_topic(own, config)
+        return described_topic(own, config, topic.fewest_replicas())
     if kind == ResourceType.BROKER and name:
         return _other_broker(node.node_id, name) or _node_entries(node, wanted)
     if kind == ResourceType.BROKER:

@@ -171,7 +171,13 @@ def _may_create_schemas(node: Node, context: RequestContext, topic: NewTopic) ->
 
 def _created(node: Node, outcomes: list[TopicOutcome], version: int) -> Steps[CreateTopicsResponse]:
     config, shared = node.node_config, lru_cache(SHARED_ENTRIES_MAX)(_config)
-    defaults = list(map(shared, described_topic({}, config)))  # one list for all topics without configs
+
+    @lru_cache(SHARED_ENTRIES_MAX)  # one list for all topics that are alike
+    def configs_of(
+        overrides: tuple[tuple[str, str], ...], replica_count: int
+    ) -> list[CreateTopicsResponse.CreatableTopicConfigs]:
+        return list(map(shared, described_topic(dict(overrides), config, replica_count)))
+
     response = CreateTopicsResponse()
     for outcome in outcomes:
         yield
@@ -184,9 +190,7 @@ def _created(node: Node, outcomes: list[TopicOutcome], version: int) -> Steps[Cr
             replication_factor=outcome.replication_factor,
         )
         if outcome.error is ErrorCode.NONE and version >= 5:
-            result.configs = (
-                list(map(shared, described_topic(outcome.configs, config))) if outcome.configs else defaults
-            )
+            result.configs = configs_of(tuple(outcome.configs.items()), outcome.replication_factor)
         response.topics.append(result)
     return response
 
