@@ -18,7 +18,7 @@ from odradek.v1 import log_service_pb2 as log_pb
 from odradek.v1 import record_service_pb2 as pb
 from odradek.v1 import topic_service_pb2 as topic_pb
 from odradek.v1 import transaction_service_pb2 as txn_pb
-from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_COMMITTED as COMMITTED
+from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_UNCOMMITTED as UNCOMMITTED
 from odradek.v1.record_pb2 import Record, TopicPartitionOffset, Transaction
 
 pytestmark = pytest.mark.usefixtures("nothing_stays")
@@ -212,13 +212,13 @@ async def test_a_stream_passes_markers_and_aborted_records_and_commits_behind_th
     await one.reach("CompleteAbort")
     await other.commit(), await one.send(b"aborted"), await one.abort(), await one.reach("CompleteAbort")
     await other.send(b"open")
-    fetched = await call("Fetch", partitions=[log_pb.FetchPartition(topic=topic)], isolation_level=COMMITTED)
+    fetched = await call("Fetch", partitions=[log_pb.FetchPartition(topic=topic)])
     stable = fetched.partitions[0].last_stable_offset
     assert [it.producer_id for it in fetched.partitions[0].aborted_transactions] == [one.producer_id] * 3
 
-    everything = await StreamReader.open(open_wire(), subscribe(topic))
+    everything = await StreamReader.open(open_wire(), subscribe(topic, isolation_level=UNCOMMITTED))
     assert len(await everything.records(6)) == 6
-    first = subscribe(topic, group=group, credit=credit, isolation_level=COMMITTED, commit_interval_ms=100)
+    first = subscribe(topic, group=group, credit=credit, commit_interval_ms=100)
     reader = await StreamReader.open(open_wire(), first)
     await reader.until(lambda: reader.got)
     await reader.grant(1)

@@ -23,8 +23,8 @@ def test_an_open_transaction_is_shown_holds_up_readers_and_is_aborted(odradek, s
             assert odradek("consume", "held", "-e", "--committed").out == "kept\n"
             aborted = odradek("transaction", "abort", "stuck", "--yes")
             assert aborted.out == "stuck: aborted, and its producer is fenced\n" and "held/0" in aborted.err
-    assert odradek("consume", "held", "-e").out == "kept\nopen\n"
-    assert odradek("consume", "held", "-e", "--committed", "-g", "held").out == "kept\n"
+    assert odradek("consume", "held", "-e", "--uncommitted").out == "kept\nopen\n"
+    assert odradek("consume", "held", "-e", "-g", "held").out == "kept\n"
     assert json.loads(odradek("group", "describe", "held", "-o", "json").out)[0]["lag"] == 0
 
 
