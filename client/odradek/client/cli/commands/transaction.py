@@ -6,9 +6,20 @@ import argparse
 from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli import exits
-from odradek.client.cli.arguments.times import format_time_ms
-from odradek.client.cli.main import CommandParser, Verbs, completes, each, open_admin, report, show, show_rows
+from odradek.client.cli.arguments.times import format_time_ms, parse_time_ms
+from odradek.client.cli.main import (
+    CommandParser,
+    Verbs,
+    argument,
+    completes,
+    each,
+    open_admin,
+    report,
+    show,
+    show_rows,
+)
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
+from odradek.common.clock import wall_ms
 
 if TYPE_CHECKING:
     from odradek.client.descriptions import Transaction
@@ -28,7 +39,8 @@ A transaction is in one of these states:
   complete_abort   the transaction is aborted in every partition""",
     "abort": """\
 If the transactional id has no unfinished transaction, the command changes nothing and exits with 1.
-If the producer commits just as you abort, its commit may still succeed.""",
+It does the same if the transaction that it has shown you, or the one that `--started` names, ends
+first. It then leaves the producer's next transaction alone.""",
 }
 
 
@@ -65,6 +77,12 @@ def fill(parser: CommandParser) -> None:
             ),
             "transaction",
         )
+    abort.add_argument(
+        "--started",
+        type=argument(lambda text: parse_time_ms(text, wall_ms())),
+        metavar="TIME",
+        help="abort only the transaction that started at this time, as `transaction list` shows it",
+    )
     add_yes(abort)
 
 
@@ -122,19 +140,24 @@ async def _abort(options: argparse.Namespace) -> int:
     from odradek.client.errors import OdradekError
 
     async with open_admin(options) as admin:
+        shown: dict[str, Transaction] = {}
         if is_shown(options):
-            rows = []
             for name in options.ids:
                 try:
-                    rows.append(_details(await admin.get_transaction(name)))
+                    shown[name] = await admin.get_transaction(name)
                 except OdradekError as error:
                     if error.reason != "TRANSACTIONAL_ID_NOT_FOUND":  # the abort itself reports an unknown id
                         raise
+            rows = [_details(one) for one in shown.values()]
             lost = Table(rows, ("transactional_id", "state", "started", "partitions"))
             confirm(options, lost, "Abort these transactions, and fence their producers?")
 
         async def abort(name: str) -> str:
-            await admin.terminate_transaction(name)
+            start_ms = options.started
+            if start_ms is None and is_shown(options):
+                # No transaction has the start -1, so one that began after the question is not aborted.
+                start_ms = shown[name].start_time_ms if name in shown else -1
+            await admin.terminate_transaction(name, start_time_ms=start_ms)
             return f"{name}: aborted, and its producer is fenced"
 
         return await each(options.ids, abort)
