@@ -69,13 +69,13 @@ def dead_letter_of_a_rejection(client, queue):
 
 def test_the_command_sets_lists_and_deletes_policies(broker, odradek, monkeypatch):
     monkeypatch.setattr(admin_calls, "PAGE_SIZE", 1)
-    said = odradek(broker, """queue policy set ha '' '{"ha-mode": "all"}' --vhost shop --priority -1""")
+    said = odradek(broker, """queue policy set ha '.*' '{"ha-mode": "all"}' --vhost shop --priority -1""")
     assert "ha: set" in said and "'ha-mode' has no effect" in said
     odradek(broker, f"queue policy set letters '^jobs' '{json.dumps(DEAD_LETTERS)}' --apply-to queues")
     listed = json.loads(odradek(broker, "queue policy list -o json"))
     assert [AmqpPolicy(**one) for one in listed] == [
         AmqpPolicy("letters", "^jobs", DEAD_LETTERS, "queues"),
-        AmqpPolicy("ha", "", {"ha-mode": "all"}, priority=-1, virtual_host="shop"),
+        AmqpPolicy("ha", ".*", {"ha-mode": "all"}, priority=-1, virtual_host="shop"),
     ]
     assert len(odradek(broker, "queue policy list --vhost shop").splitlines()) == 2
     with channel_of(broker) as client:
@@ -86,8 +86,21 @@ def test_the_command_sets_lists_and_deletes_policies(broker, odradek, monkeypatc
     assert "letters: deleted" in odradek(broker, "queue policy delete letters")
     assert "no policy 'ha' in vhost '/'" in odradek(broker, "queue policy delete ha", exits.NOT_FOUND)
     assert "keys ['max-age']" in odradek(
-        broker, """queue policy set p '' '{"max-age": "1D"}'""", exits.FAILED
+        broker, """queue policy set p '.*' '{"max-age": "1D"}'""", exits.FAILED
     )
+
+
+def test_the_command_needs_a_pattern_and_replaces_only_when_told(broker, odradek):
+    def set_policy(pattern, options="", code=exits.OK):
+        return odradek(broker, f"""queue policy set ttl '{pattern}' '{{"message-ttl": 9}}' {options}""", code)
+
+    assert "write '.*'" in set_policy("", code=exits.FAILED)
+    for _ in range(2):
+        set_policy("^first")
+    assert "--replace" in set_policy("^second", code=exits.FAILED)
+    assert "^first" in odradek(broker, "queue policy list")
+    set_policy("^second", "--replace")
+    assert "^second" in odradek(broker, "queue policy list")
 
 
 @pytest.mark.ci

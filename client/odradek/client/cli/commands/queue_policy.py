@@ -36,10 +36,12 @@ def _fill_set(verbs: Verbs) -> None:
     example = (
         """  odradek queue policy set short-lived '^events\\.' '{"message-ttl": 60000}' --apply-to queues"""
     )
-    parser = verbs.add("set", _set, "create or replace a policy", examples=example)
+    parser = verbs.add("set", _set, "create a policy, or change one with --replace", examples=example)
     parser.add_argument("name", metavar="NAME", help="the policy's name")
     parser.add_argument(
-        "pattern", metavar="PATTERN", help="a regular expression, which may match any part of a name"
+        "pattern",
+        metavar="PATTERN",
+        help="a regular expression, which may match any part of a name; '.*' matches every name",
     )
     parser.add_argument(
         "definition", type=argument(_definition), metavar="DEFINITION", help="the options, as a JSON object"
@@ -49,6 +51,9 @@ def _fill_set(verbs: Verbs) -> None:
     )
     parser.add_argument(
         "--priority", type=argument(_priority), default=0, metavar="N", help="the highest wins; default: 0"
+    )
+    parser.add_argument(
+        "--replace", action="store_true", help="replace the policy of this name, with all its options"
     )
     _add_vhost(parser)
 
@@ -100,7 +105,7 @@ async def _set(options: argparse.Namespace) -> int:
         virtual_host=options.vhost,
     )
     async with open_admin(options) as admin:
-        notes = await admin.set_policy(policy)
+        notes = await admin.set_policy(policy, replace=options.replace)
     for note in notes:
         complain(note)
     say(f"{policy.name}: set")

@@ -37,13 +37,31 @@ async def list_policies(call: GrpcCall, request: pb.ListPoliciesRequest) -> pb.L
 
 async def set_policy(call: GrpcCall, request: pb.SetPolicyRequest) -> pb.SetPolicyResponse:
     policy = _policy_of(request.policy)
+    if not policy.pattern:  # RabbitMQ's tools may send one, but here it is rather a field that was left out
+        raise invalid("the pattern is empty: write '.*' for a policy that matches every name")
     try:
         check_policy(policy)
     except AmqpError as mistake:
         raise invalid(_reason_of(mistake)) from None
     with policy_statuses():
+        if not request.replace:
+            await _refuse_other(call, policy)
         outcome = await _policies_of(call).put(policy)
     return pb.SetPolicyResponse(notes=outcome.notes)
+
+
+async def _refuse_other(call: GrpcCall, policy: Policy) -> None:
+    """Refuse to overwrite a different policy of the same name. The same one may be set again, as a retry does."""
+    policies = _policies_of(call)
+    await policies.check_permission(policy.vhost)
+    await call.node.router.catch_up()  # it may just have been set through another node
+    current = await policies.get(policy.vhost, policy.name)
+    if current not in (None, policy):
+        raise refused(
+            ErrorCode.POLICY_VIOLATION,
+            f"{named('policy', policy.name, policy.vhost)} exists, and is not changed: "
+            "choose another name, or replace it with --replace (in the API, `replace`)",
+        )
 
 
 async def delete_policy(call: GrpcCall, request: pb.DeletePolicyRequest) -> pb.DeletePolicyResponse:
