@@ -116,6 +116,26 @@ def submit(dialog, name=None):
     expect(dialog).to_have_count(0)
 
 
+def refusal_of(dialog, name=None):
+    """Try to make the change of a dialog, and return the alert that says why it was not made."""
+    if name is not None:
+        dialog.get_by_label("to confirm").fill(name)
+    dialog.locator("button.primary, button.destructive").click()
+    return dialog.get_by_role("alert")
+
+
+def refresh(page):
+    """Have the page load its data again now."""
+    page.evaluate(
+        "import('./console/lib/api.js').then((api) => api.events.dispatchEvent(new Event('changed')))"
+    )
+
+
+def stop_reloading(page):
+    """Keep the page from noticing changes until `refresh`, as if its tab were in the background."""
+    page.evaluate("void Object.defineProperty(document, 'hidden', {value: true})")
+
+
 def run_command(place, folder, option="", **variables):
     """Run the command that a part of a page shows, with bash in an empty folder, and return its output."""
     text = place.locator(".command code").text_content()

@@ -6,11 +6,18 @@ import threading
 import pytest
 from playwright.sync_api import expect
 from tests.browser.nodes import PASSWORDS, Nodes
-from tests.browser.pages import assert_accessible, open_dialog, run_command, screenshot
+from tests.browser.pages import (
+    assert_accessible,
+    open_dialog,
+    refresh,
+    run_command,
+    screenshot,
+    stop_reloading,
+)
 
 from odradek.client import TopicPartition
 from odradek.client.descriptions import Acl
-from odradek.client.sync import Admin
+from odradek.client.sync import Admin, Producer, QueueConsumer
 
 
 @pytest.fixture(scope="module")
@@ -59,8 +66,74 @@ def test_a_changed_password_ends_the_login(page, owner, faults):
     page.goto("#/topics")
     log_in(page, "visitor", "first")
     expect(page.locator("main")).to_contain_text("No topics that you may see")
+    stop_reloading(page)
+    for password in "second", "first":
+        owner.set_user("visitor", password)
+    refresh(page)
+    expect(page.locator("main")).to_contain_text("Your password has changed.")
+    page.reload()
+    log_in(page, "visitor", "first")
+    expect(page.locator("main")).to_contain_text("No topics that you may see")
     owner.delete_user("visitor")
-    expect(page.get_by_label("User name")).to_be_visible()
+    expect(page.locator("main")).to_contain_text("Your user has been deleted.")
+
+
+def test_a_logout_leaves_nothing_and_is_repeated_if_its_request_is_lost(page, faults):
+    def status_of_the_session():
+        headers = {"authorization": f"Session {session}"}
+        return page.request.post("odradek.v1.TopicService/ListTopics", data={}, headers=headers).status
+
+    faults.expect_refused("ERR_FAILED", url="logout")
+    page.goto("#/topics")
+    log_in(page, "admin")
+    page.get_by_label("Search topics").fill("payments")
+    page.goto("#/topics/payments/messages?q=secret")
+    session = page.evaluate("localStorage.getItem('odradek.session/')")
+    page.route("**/console/logout", lambda route: route.abort())
+    page.get_by_label("Log out").click()
+    expect(page.locator("main")).to_contain_text("has not confirmed your logout")
+    screenshot(page, "logout-lost")
+    assert status_of_the_session() == 200
+    page.unroute("**/console/logout")
+    refresh(page)
+    expect(page.locator("main")).not_to_contain_text("has not confirmed")
+    assert status_of_the_session() == 401
+    assert session not in page.evaluate("JSON.stringify(localStorage)")
+
+    log_in(page, "reader")
+    expect(page.locator("tbody a")).to_have_text(["orders"])
+    expect(page.get_by_label("Search topics")).to_have_value("")
+
+
+def test_a_team_that_may_describe_the_cluster_gets_its_own_queues_only(page, secured, owner):
+    rights = [Acl("User:ops", "all", kind, "team-a.", prefixed=True) for kind in ("topic", "group")]
+    rights.append(Acl("User:ops", "describe", "cluster", "kafka-cluster"))
+    owner.set_user("ops", "ops-secret")
+    owner.create_acls(rights)
+    owner.create_queue("team-a.mails", partition_count=1)
+    security = secured.login("admin")
+    with (
+        Producer(secured.grpc, security=security) as producer,
+        QueueConsumer(secured.grpc, "team-a.mails", security=security) as worker,
+    ):
+        producer.publish("team-a.mails", b"mail")
+        worker.reject(worker.receive())
+    page.goto("#/queues")
+    log_in(page, "ops", "ops-secret")
+    expect(page.locator("tbody a")).to_have_text(["team-a.mails"])
+    page.goto("#/groups")
+    expect(page.get_by_role("table", name="Groups").get_by_role("link")).to_have_text(["team-a.mails"])
+    page.goto("#/overview")
+    findings = page.get_by_role("list", name="Findings")
+    expect(findings).to_be_visible()
+    if (more := page.get_by_role("button", name="Show all")).count():
+        more.click()
+    screenshot(page, "overview-of-a-team")
+    expect(findings.get_by_role("link", name="team-a.mails", exact=True)).to_be_visible()
+    expect(findings).not_to_contain_text("Could not look at the queues")
+    expect(findings).not_to_contain_text("Could not look at the groups")
+    page.goto("about:blank")
+    owner.delete_user("ops")
 
 
 def test_a_user_without_rights_sees_nothing(page, faults):

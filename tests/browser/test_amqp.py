@@ -10,12 +10,17 @@ from tests.browser.pages import (
     assert_accessible,
     assert_only_text,
     open_dialog,
+    refusal_of,
     run_command,
     screenshot,
+    stop_reloading,
     submit,
 )
 from tests.support.clients.amqp_admin import bind, channel_of, declare, exchange, publish
 from tests.support.processes.servers import HOST, Odradek, Server, free_port
+
+from odradek.client.policies import AmqpPolicy
+from odradek.client.sync import Admin
 
 
 @pytest.fixture(scope="module")
@@ -114,3 +119,31 @@ def test_a_policy_is_set_shown_on_its_queue_and_deleted(client, page, tmp_path):
     rules.get_by_role("link").click()
     submit(open_dialog(page, f"Delete {MARKUP}"))
     expect(page.locator("main")).to_contain_text("No policies")
+
+
+def test_a_policy_needs_a_pattern_and_replaces_only_what_was_shown(addresses, page, faults):
+    faults.expect_refused(400, url="SetPolicy")
+    first = AmqpPolicy("ae", "^orders", {"alternate-exchange": "lost"})
+    second = first._replace(priority=1)
+    page.goto("#/policies")
+    dialog = open_dialog(page, "Set policy", {"Name": "ae", "Definition": '{"message-ttl": 3000}'})
+    expect(dialog).to_contain_text("Enter a pattern")
+    expect(dialog.get_by_role("button", name="Save")).to_be_disabled()
+    dialog.get_by_label("Pattern").fill("^tasks")
+    stop_reloading(page)
+    with Admin(addresses["grpc"]) as admin:
+        admin.set_policy(first)
+        expect(refusal_of(dialog)).to_contain_text("exists, and is not changed")
+        page.reload()
+        expect(open_dialog(page, "Set policy", {"Name": "ae"})).to_contain_text("The policy ae exists")
+        screenshot(page, "amqp/set-policy-that-exists")
+        page.keyboard.press("Escape")
+
+        dialog = open_dialog(page, "Change ae", {"Priority": "5"})
+        admin.set_policy(second, replace=True)
+        expect(refusal_of(dialog)).to_contain_text("The policy ae has changed meanwhile")
+        assert list(admin.list_policies()) == [second]
+        page.reload()
+        submit(open_dialog(page, "Change ae", {"Priority": "5"}))
+        assert list(admin.list_policies()) == [first._replace(priority=5)]
+        admin.delete_policy("ae")

@@ -2,7 +2,7 @@
 
 import pytest
 from playwright.sync_api import expect
-from tests.browser.pages import assert_accessible, open_dialog, run_command, screenshot, submit
+from tests.browser.pages import assert_accessible, open_dialog, refusal_of, run_command, screenshot, submit
 
 from odradek.client import TopicPartition
 from odradek.client.sync import Consumer, QueueConsumer
@@ -125,6 +125,34 @@ def test_a_queue_is_created_with_order_and_limits(page, admin, change):
     queue = admin.describe_queue("payouts")
     assert (queue.ordered, queue.max_length, queue.max_bytes) == (True, 1000, 2 * 1024 * 1024)
     page.goto("about:blank")  # before the queue is deleted
+
+
+def test_a_queue_on_a_topic_that_a_group_has_read_needs_its_start(page, admin, producer, change, faults):
+    faults.expect_refused(400, url="CreateQueue")
+    admin.create_topic("chores", partition_count=1)
+    producer.send_many("chores", [b"x"] * 3).result()
+    admin.set_group_offsets("audit", {TopicPartition("chores", 0): 2})
+    page.goto("#/queues")
+    expect(refusal_of(open_dialog(page, "Create queue", {"Name": "chores"}))).to_contain_text("--from-start")
+    screenshot(page, "changes/create-a-queue-without-a-start")
+    page.keyboard.press("Escape")
+    change("Create queue", {"Name": "chores", "Start at": "The topic's oldest message (--from-start)"})
+    assert admin.describe_queue("chores").counts.ready == 3
+    page.goto("about:blank")  # before the queue is deleted
+
+
+def test_bindings_that_would_drop_waiting_messages_are_refused(page, admin, producer, faults):
+    faults.expect_refused(400, url="UpdateConfigs")
+    admin.create_queue("till", topic="sales", partition_count=1, bindings=["order.#"])
+    for _ in range(2):
+        producer.publish("sales", b"x", route="order.paid")
+    page.goto("#/queues/till/settings")
+    setting = "odradek.share.bindings"
+    dialog = open_dialog(page, f"Change {setting}", {setting: "sales:refund.#"})
+    expect(refusal_of(dialog)).to_contain_text("would drop 2 waiting messages")
+    screenshot(page, "changes/bindings-that-drop")
+    assert admin.describe_queue("till").counts.ready == 2
+    page.goto("about:blank")
 
 
 def test_a_dead_letter_is_redriven_and_a_queue_is_purged_and_deleted(

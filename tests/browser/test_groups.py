@@ -119,3 +119,16 @@ def test_a_group_that_stopped_before_its_first_commit_is_given_a_topic(page, adm
     expect(dialog).to_contain_text("will now read older records")
     submit(dialog)
     expect(page.get_by_role("button", name="Skip one")).to_have_count(3)
+
+
+def test_the_pages_of_the_preview_reset_nothing(page, admin, producer):
+    admin.create_topic("wide", partition_count=101, replication_factor=1)
+    producer.publish("wide", b"x", partition=0)
+    admin.set_group_offsets("depot", {TopicPartition("wide", 0): 1})
+    page.goto("#/groups/depot")
+    dialog = open_dialog(page, "Reset offsets")
+    for button, shown in ("Next page", "51–100"), ("Next page", "101–101"), ("Previous page", "51–100"):
+        dialog.get_by_label(button).click()
+        expect(dialog).to_contain_text(f"{shown} of 101")
+    screenshot(page, "changes/reset-many-partitions")
+    assert [one.offset for one in admin.list_group_offsets("depot")] == [1]

@@ -106,7 +106,7 @@ def test_the_tail_misses_nothing_and_waits_while_a_message_is_open(page, admin, 
 
 def test_the_tail_tells_how_an_open_transaction_ended(page, nodes, admin):
     admin.create_topic("drafts", partition_count=1)
-    page.goto("#/topics/drafts")
+    page.goto("#/topics/drafts/messages?show=all")
     with (
         Producer(nodes.grpc, transactional_id="drafter") as producer,
         suppress(InterruptedError),
@@ -116,6 +116,49 @@ def test_the_tail_tells_how_an_open_transaction_ended(page, nodes, admin):
         expect(page.locator("tr.record")).to_contain_text(["uncommitted"])
         raise InterruptedError  # aborts it
     expect(page.locator("tr.record")).to_contain_text(["abort marker", "aborted"])
+
+
+def test_only_committed_messages_are_listed_until_the_user_asks_for_all(page, nodes, admin):
+    admin.create_topic("drafts", partition_count=1)
+    rows = page.locator("tr.record")
+    with Producer(nodes.grpc, transactional_id="drafter") as producer:
+        with suppress(InterruptedError), producer.transaction():
+            producer.publish("drafts", b"withdrawn")
+            raise InterruptedError
+        with producer.transaction():
+            producer.publish("drafts", b"first")
+        with producer.transaction():
+            producer.publish("drafts", b"second")
+            page.goto("#/topics/drafts")
+            expect(rows).to_have_count(1)
+            expect(rows).to_contain_text("first")
+        expect(rows).to_contain_text(["second", "first"])
+    page.get_by_label("Transactions").select_option(label="Also aborted")
+    expect(rows).to_contain_text(["commit marker", "second", "first", "abort marker", "withdrawn"])
+
+
+def test_a_download_has_all_matches_or_is_not_saved(page, admin, producer):
+    def without_a_leader(route):
+        unread = [{"partition": 1, "error": {"message": "no leader is known"}}]
+        route.fulfill(json=route.fetch().json() | {"unread": unread})
+
+    admin.create_topic("sales", partition_count=2)
+    for partition in 0, 1:
+        producer.send_many("sales", [b"wanted", b"other"] * 600, partition=partition)
+    producer.flush()
+    page.goto("#/topics/sales/messages?q=wanted")
+    expect(page.locator("main")).to_contain_text("50 found so far")
+    lines = [json.loads(line) for line in saved(page, "Download").path().read_text().splitlines()]
+    assert [(one["partition"], one["offset"]) for one in lines] == [
+        (partition, offset) for partition in (0, 1) for offset in range(0, 1200, 2)
+    ]
+    expect(page.locator("body")).to_contain_text("Saved 1,200 messages.")
+    screenshot(page, "download-all")
+
+    page.route("**/ReadRecords", without_a_leader)
+    page.get_by_role("button", name="Download", exact=True).click()
+    expect(page.get_by_role("alert")).to_contain_text("no leader is known. Nothing was saved.")
+    screenshot(page, "download-refused")
 
 
 def test_a_page_and_the_tail_wait_for_the_fetch_quota_and_say_so(page, admin, producer, faults):

@@ -12,7 +12,10 @@ PAGES = {
     "node": ("nodes/2", ["rack-2", "iB free", "set at the start"]),
     "topics": ("topics", ["warehouse.sensors", "KiB"]),
     "messages": ("topics/orders", ["50 messages, newest first", "total_cents"]),
-    "markers": ("topics/ledger", ["commit marker", "abort marker", "aborted", "uncommitted"]),
+    "markers": (
+        "topics/ledger/messages?show=all",
+        ["commit marker", "abort marker", "aborted", "uncommitted"],
+    ),
     "no-messages": ("topics/returns", ["No messages yet", "odradek produce returns"]),
     "message": ("topics/orders/messages/0/3", ['"currency": "EUR"', "trace-id"]),
     "partitions": ("topics/orders/partitions", ["In sync (ISR)", "KiB"]),

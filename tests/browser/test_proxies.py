@@ -1,7 +1,7 @@
 """What the console shows when a proxy answers in the node's place, or the node does not know its host name."""
 
 from playwright.sync_api import expect
-from tests.browser.pages import assert_accessible, open_dialog, screenshot
+from tests.browser.pages import assert_accessible, open_dialog, refresh, screenshot
 
 PAGE = {"content_type": "text/html", "body": "<html><body><h1>of the proxy</h1></body></html>"}
 ANSWERS = [
@@ -13,12 +13,6 @@ ANSWERS = [
     ({"status": 503, "body": "no healthy upstream"}, "(HTTP 503: no healthy upstream)"),
     ({"status": 401, **PAGE}, "may want a login"),
 ]
-
-
-def refresh(page):
-    page.evaluate(
-        "import('./console/lib/api.js').then((api) => api.events.dispatchEvent(new Event('changed')))"
-    )
 
 
 def test_an_answer_of_a_proxy_becomes_a_sentence_and_ends_the_verdict(page, faults):

@@ -79,10 +79,10 @@ def test_a_download_has_only_what_is_committed_by_then(page, nodes, admin, produ
         with drafter.transaction():
             drafter.publish("drafts", b"late")
             producer.publish("drafts", b"plain")
-            page.goto("#/topics/drafts/messages?from=oldest")
+            page.goto("#/topics/drafts/messages?from=oldest&show=all")
             assert downloaded() == ["plain"]
             expect(page.locator("body")).to_contain_text("Saved 1 of 3 messages")
             screenshot(page, "download")
         with drafter.transaction():
             drafter.publish("drafts", b"after the marker")
-    assert downloaded() == ["late", "plain"]
+            assert downloaded() == ["late", "plain"]

@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import fastavro
 from playwright.sync_api import expect
-from tests.browser.pages import assert_accessible, screenshot
+from tests.browser.pages import assert_accessible, open_dialog, refusal_of, run_command, screenshot, submit
 
 MONEY = {"type": "record", "name": "Money", "fields": [{"name": "cents", "type": "long"}]}
 
@@ -130,3 +130,48 @@ def test_json_is_published_with_the_schema_or_refused_beside_its_field(page, adm
     publish("plain <u>")
     expect(rows.first).to_contain_text("plain <u>")
     expect(rows).to_have_count(3)
+
+
+def test_a_topic_whose_subjects_are_named_after_types_gets_no_plain_json(page, nodes, admin, tmp_path):
+    admin.create_topic("tills", partition_count=1)
+    money_id = register(page, "tills-shop.Money", MONEY)
+    register(page, "tills-shop.Invoice", invoice(MONEY))
+    register(page, "tills-abroad-shop.Money", MONEY)
+    page.goto("#/topics/tills")
+    dialog = open_dialog(page, "Publish", {"Value": '{"cents": 1}'})
+    expect(dialog).to_contain_text("Choose the value's schema, or turn its encoding off.")
+    expect(dialog.get_by_role("option")).to_have_text(
+        ["Choose one", "tills-shop.Invoice", "tills-shop.Money"]
+    )
+    dialog.get_by_role("combobox").select_option("tills-shop.Money")
+    assert_accessible(page)
+    screenshot(page, "schemas/publish-by-type")
+    run_command(dialog, tmp_path)
+    submit(dialog)
+    assert [value for _, value, _ in nodes.read("tills", 2)] == [money_id.to_bytes(5) + b"\x02"] * 2
+
+
+def test_a_topic_without_subjects_gets_the_schema_of_its_records(page, nodes, admin, producer):
+    admin.create_topic("copied", partition_count=1)
+    value = encoded(page, "shop.Money", MONEY, {"cents": 5})
+    producer.publish("copied", value)
+    page.goto("#/topics/copied")
+    dialog = open_dialog(page, "Publish", {"Value": '{"cents": "wrong"}'})
+    expect(refusal_of(dialog)).to_contain_text("nothing was published")
+    dialog.get_by_label("Value", exact=True).fill('{"cents": 5}')
+    submit(dialog)
+    assert nodes.read("copied", 2) == [(None, value, ())] * 2
+
+
+def test_a_topic_that_validates_asks_for_a_subject(page, nodes, admin):
+    strategy = "io.confluent.kafka.serializers.subject.RecordNameStrategy"
+    configs = {"confluent.value.schema.validation": "true", "confluent.value.subject.name.strategy": strategy}
+    admin.create_topic("strict", partition_count=1, configs=configs)
+    value = encoded(page, "Money", MONEY, {"cents": 5})
+    page.goto("#/topics/strict")
+    dialog = open_dialog(page, "Publish", {"Value": '{"cents": 5}'})
+    expect(dialog).to_contain_text("Choose the value's schema, or turn its encoding off.")
+    screenshot(page, "schemas/publish-without-a-subject")
+    dialog.get_by_label("Subject").fill("Money")
+    submit(dialog)
+    assert nodes.read("strict", 1) == [(None, value, ())]

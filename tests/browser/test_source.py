@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 
 from deno import find_deno_bin
@@ -26,3 +27,9 @@ def test_the_linter_finds_nothing():
     ]
     assert report["checked_files"] and not report["errors"]
     assert not found, "\n".join(found)
+
+
+def test_every_button_says_whether_it_submits():
+    """A button without a type submits the form around it, which in a dialog makes the change."""
+    modules = [path for path in STATIC.rglob("*.js") if path.parent.name != "vendor"]
+    assert not [path.name for path in modules if re.search(r"<button(?!\s+type=)", path.read_text())]

@@ -2,7 +2,8 @@
 
 import pytest
 from playwright.sync_api import expect
-from tests.browser.pages import assert_accessible, open_dialog, screenshot, submit
+from tests.browser.pages import assert_accessible, open_dialog, refusal_of, screenshot, submit
+from tests.support.waiting import wait_until
 
 RECOVERY_MS = 60_000
 
@@ -64,17 +65,23 @@ def test_a_killed_node_is_shown_as_gone_and_the_page_keeps_working(nodes, admin,
     expect(other.get_by_role("alert")).to_have_count(0)
 
 
-def test_a_list_without_a_partition_says_so_until_it_is_whole(page, nodes, admin, producer, faults):
+def test_without_a_partition_a_list_says_so_and_a_purge_drops_nothing(page, nodes, admin, producer, faults):
     faults.expect_refused(503, 504)
     admin.create_topic("single", assignments=[[1], [3]])
+    admin.create_queue("single")
     for partition in 0, 1:
         producer.publish("single", b"old", partition=partition)
     nodes.stop(3)
+    page.goto("#/queues/single")
+    expect(refusal_of(open_dialog(page, "Purge"), "single")).to_contain_text("nothing was dropped")
+    screenshot(page, "changes/purge-without-a-leader")
     page.goto("#/topics/single")
     expect(page.locator("main")).to_contain_text("Messages of partition 1 are missing")
     nodes.start([3])
     expect(page.locator("tr.record")).to_have_count(2)
     expect(page.locator("main")).not_to_contain_text("are missing")
+    wait_until(lambda: admin.describe_queue("single").counts.ready == 2)
+    page.goto("about:blank")  # before the queue is deleted
 
 
 def test_without_a_majority_no_list_claims_to_be_empty(page, nodes, faults):

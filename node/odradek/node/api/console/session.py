@@ -20,13 +20,16 @@ from odradek.node.requests.api import Operation, Resource
 async def describe_session(node: Node, logins: HttpLogins, request: Request) -> dict[str, Any]:
     """Return the user, the ways to log in, and what the node offers. To ask without a login is no failed login."""
     client = None
-    refusal = ""
+    refusal = why_ended = ""
     try:
         logins.check_serving()
         if not logins.uses_sasl or authorization_of(request):
             client = await logins.admit(request)
     except StatusError as error:
-        refusal = "" if error.status is StatusCode.UNAUTHENTICATED else error.message
+        if error.status is StatusCode.UNAUTHENTICATED:
+            why_ended = error.message
+        else:
+            refusal = error.message
     mechanisms = node.authenticator.listeners[HTTP_LISTENER].names if logins.uses_sasl else ()
     brokers = sorted(node.image.live_brokers, key=lambda one: one.broker_id != node.node_id)
     grpc = client and next(filter(None, (one.endpoints.get(GRPC_LISTENER) for one in brokers)), None)
@@ -34,6 +37,7 @@ async def describe_session(node: Node, logins: HttpLogins, request: Request) -> 
         "principal": client and client.principal,
         "logins": sorted({"token" if name == "OAUTHBEARER" else "password" for name in mechanisms}),
         "refusal": refusal,
+        "whyEnded": why_ended,
         "readOnly": node.http_access.is_read_only,
         "hasAuthorizer": node.access.is_enabled,
         "hasRegistry": node.registry_access.is_served,

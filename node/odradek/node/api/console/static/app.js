@@ -1,15 +1,15 @@
 // The frame of the console: the login, the menu, and the choice of the page. Start reading here.
 
-import { events, logOut, post } from "./lib/api.js";
+import { events, finishLogouts, isLoggingOut, logOut, post } from "./lib/api.js";
 import { useLoad } from "./lib/load.js";
 import { html, render, useEffect, useErrorBoundary, useRef, useState } from "./lib/preact.js";
-import { link, useRoute } from "./lib/route.js";
+import { go, link, useRoute } from "./lib/route.js";
 import { Session } from "./lib/session.js";
 import { Access } from "./pages/access.js";
 import { Exchanges } from "./pages/exchanges.js";
 import { Group } from "./pages/group.js";
 import { Groups } from "./pages/groups.js";
-import { Door, Login } from "./pages/login.js";
+import { Door, Login, Unconfirmed } from "./pages/login.js";
 import { Node } from "./pages/node.js";
 import { Overview } from "./pages/overview.js";
 import { Policies } from "./pages/policies.js";
@@ -22,6 +22,7 @@ import { Topics } from "./pages/topics.js";
 import { Transactions } from "./pages/transactions.js";
 import { Icon } from "./ui/icons.js";
 import { Badge, Empty, Failure, Name, Notice, Page } from "./ui/parts.js";
+import { forgetViews } from "./ui/table.js";
 
 const MENU = {
   overview: "Overview",
@@ -61,28 +62,39 @@ const RESULT_MS = 6000;
 const reload = () => events.dispatchEvent(new Event("changed"));
 const prefersDark = matchMedia("(prefers-color-scheme: dark)");
 
+async function loadSession(options) {
+  await finishLogouts();
+  const session = await post("console/session", {}, { ...options, field: "principal", timeoutMs: SILENT_MS });
+  return { ...session, isLoggingOut: isLoggingOut() };
+}
+
 function App() {
-  const { data: session, error } = useLoad(
-    (options) => post("console/session", {}, { ...options, field: "principal", timeoutMs: SILENT_MS }),
-    [],
-    3000,
-  );
+  // A logout takes the user's pages away at once, also while the node does not answer.
+  const [logouts, setLogouts] = useState(0);
+  const { data: session, error } = useLoad(loadSession, [logouts], 3000);
+  const onLogout = (section) => {
+    logOut();
+    go([section]); // the rest of the address has the user's names and searches
+    setLogouts(logouts + 1);
+  };
   useEffect(() => {
     // Only once, or the pages that are refused would keep each other loading.
     events.addEventListener("login-needed", reload, { once: true });
     return () => events.removeEventListener("login-needed", reload);
   }, [session?.principal]);
-  if (!session) return error && html`<${Door}><${Failure} error=${error} /><//>`;
+  if (!session)
+    return error && html`<${Door}><${Failure} error=${error} />${isLoggingOut() && html`<${Unconfirmed} />`}<//>`;
   if (session.refusal) return html`<${Door}><${Failure} error=${{ message: session.refusal }} /><//>`;
-  if (session.principal === null) return html`<${Login} logins=${session.logins} onLogin=${reload} />`;
+  if (session.principal === null) return html`<${Login} session=${session} onLogin=${reload} />`;
   return html`
     <${Session.Provider} value=${{ ...session, isGone: Boolean(error) }}>
-      <${Frame} key=${session.principal} session=${session} error=${error} />
+      <${Frame} key=${session.principal} ...${{ session, error, onLogout }} />
     <//>
   `;
 }
 
-function Frame({ session, error }) {
+function Frame({ session, error, onLogout }) {
+  useState(forgetViews); // before the first table is drawn, since they may be those of another user
   const {
     path: [first, name, ...rest],
     query,
@@ -99,7 +111,7 @@ function Frame({ session, error }) {
   const current = LISTED_UNDER.get(section) ?? section;
   return html`
     <header class="side">
-      <button class="skip" onClick=${() => main.current.focus()}>Skip to the content</button>
+      <button type="button" class="skip" onClick=${() => main.current.focus()}>Skip to the content</button>
       <a class="brand" href="#/"><img src="console/icon.svg" alt="" />Odradek</a>
       <nav aria-label="Pages">
         ${Object.entries(MENU).map(
@@ -109,7 +121,7 @@ function Frame({ session, error }) {
             </a>`,
         )}
       </nav>
-      <${Account} session=${session} />
+      <${Account} session=${session} onLogout=${() => onLogout(current)} />
     </header>
     <main ref=${main} tabindex="-1">
       ${error && html`<${Failure} error=${error}>This page shows what it loaded last, and keeps trying.<//>`}
@@ -131,7 +143,7 @@ function Content({ page, ...route }) {
   <//>`;
 }
 
-const Account = ({ session }) => html`
+const Account = ({ session, onLogout }) => html`
   <div class="account">
     <div class="who">
       ${
@@ -144,12 +156,18 @@ const Account = ({ session }) => html`
       }
       <span class="muted minor">Node ${session.nodeId} · ${session.version}</span>
     </div>
-    <button class="quiet" aria-label="Switch between light and dark" title="Light or dark" onClick=${switchTheme}>
+    <button
+      type="button"
+      class="quiet"
+      aria-label="Switch between light and dark"
+      title="Light or dark"
+      onClick=${switchTheme}
+    >
       <${Icon} name="theme" />
     </button>
     ${
       session.logins.length > 0 &&
-      html`<button class="quiet" aria-label="Log out" title="Log out" onClick=${() => logOut().then(reload)}>
+      html`<button type="button" class="quiet" aria-label="Log out" title="Log out" onClick=${onLogout}>
         <${Icon} name="logout" />
       </button>`
     }

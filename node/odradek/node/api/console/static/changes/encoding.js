@@ -5,34 +5,41 @@ import { toBase64 } from "../lib/bytes.js";
 import { sentence, visible } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
 import { html, useEffect, useRef, useState } from "../lib/preact.js";
+import { findSchemas } from "../lib/schemas.js";
 import { useSession } from "../lib/session.js";
 import { Check, Field, useForm } from "../ui/change.js";
 import { Notice } from "../ui/parts.js";
 
 const RELOAD_MS = 60_000;
+/** What `useEncoding` assumes of a part while `findSchemas` fails. */
+const UNKNOWN_SCHEMAS = { isExpected: true, candidates: [] };
 
-/** Returns {data, error} with the subjects whose names begin as those of the topic do. */
-export function useSubjects(topic) {
+/** Returns {data, error} with the result of `findSchemas`. It stays, so that no other schema is used than was shown. */
+export function useSchemas(topic) {
   const { hasRegistry } = useSession();
-  const path = `subjects?subjectPrefix=${encodeURIComponent(`${topic}-`)}`;
-  return useLoad((options) => (hasRegistry ? get(path, options) : []), [topic], RELOAD_MS);
+  const load = (options) => options.previous ?? findSchemas(topic, hasRegistry, options);
+  const { data, error } = useLoad(load, [topic.topicId], RELOAD_MS);
+  return { error, data: data ?? (error && { key: UNKNOWN_SCHEMAS, value: UNKNOWN_SCHEMAS }) };
 }
 
 /**
- * Returns the state of the encoding of a `part`, which is "key" or "value". It is offered if the topic has a subject
- * for that part. `encode(text)` returns the bytes in base64, and `options` are those of the command.
+ * Returns the state of the encoding of a `part`, which is "key" or "value". It is offered if that part is expected to
+ * have a schema. `encode(text)` returns the bytes in base64, and `options` are those of the command.
  */
-export function useEncoding(topic, part, subjects = []) {
-  const ownSubject = `${topic}-${part}`;
-  const [form, bind] = useForm({ isWanted: true, subject: "", version: "", id: "", message: "" });
+export function useEncoding(topic, part, { isExpected: isOffered, candidates = [] } = {}) {
+  const [form, bind] = useForm({ isWanted: true, candidate: "", subject: "", version: "", id: "", message: "" });
   const [refusal, setRefusal] = useState("");
-  const isOffered = subjects.includes(ownSubject);
+  const ownSubject = `${topic}-${part}`;
   const isOn = isOffered && form.isWanted;
+  const candidate = candidates.length === 1 ? candidates[0] : candidates.find((one) => one.label === form.candidate);
+  const subject = form.subject || candidate?.subject;
+  const id = form.id || (!subject && candidate?.id);
+  const problem = !subject && !id && `Choose the ${part}'s schema, or turn its encoding off.`;
 
   const schemaId = async () => {
-    if (form.id) return Number(form.id);
-    const subject = encodeURIComponent(form.subject || ownSubject);
-    return (await get(`subjects/${subject}/versions/${encodeURIComponent(form.version || "latest")}`)).id;
+    if (id) return Number(id);
+    const version = encodeURIComponent(form.version || "latest");
+    return (await get(`subjects/${encodeURIComponent(subject)}/versions/${version}`)).id;
   };
   const encode = async (text) => {
     setRefusal("");
@@ -49,12 +56,12 @@ export function useEncoding(topic, part, subjects = []) {
   };
   const prefix = part === "key" ? "--key-" : "--";
   const options = {
-    [`${prefix}subject`]: !form.id && form.subject,
-    [`${prefix}schema-version`]: !form.id && form.version,
-    [`${prefix}schema-id`]: form.id,
+    [`${prefix}subject`]: !id && subject !== ownSubject && subject,
+    [`${prefix}schema-version`]: !id && form.version,
+    [`${prefix}schema-id`]: id,
     [`${prefix}message`]: form.message,
   };
-  return { part, ownSubject, isOffered, isOn, form, bind, refusal, encode, options };
+  return { part, ownSubject, candidates, subject, id, isOffered, isOn, form, bind, problem, refusal, encode, options };
 }
 
 /** Returns the options of `odradek produce` for the encodings that are in use. */
@@ -71,16 +78,34 @@ function Refusal({ text }) {
 }
 
 /** The refusal and the choice of a schema, which stand below the field of the key or the value. */
-export function EncodingFields({ encoding: { part, ownSubject, isOffered, isOn, form, bind, refusal } }) {
+export function EncodingFields({
+  encoding: { part, ownSubject, candidates, subject, id, isOffered, isOn, form, bind, refusal },
+}) {
   if (!isOffered) return null;
   const hasId = Boolean(form.id);
+  const labels = candidates.map(({ label }) => [label, visible(label)]);
+  const menu = html`<${Field}
+    label="Schema"
+    choices=${candidates.length > 1 ? [["", "Choose one"], ...labels] : labels}
+    disabled=${hasId || Boolean(form.subject)}
+    ...${bind("candidate")}
+    value=${candidates.length > 1 ? form.candidate : candidates[0]?.label}
+  />`;
   const choice = html`
-    <details>
+    ${candidates.some((one) => one.subject !== ownSubject) && menu}
+    <details open=${!candidates.length}>
       <summary>Choose the ${part}'s schema</summary>
       <div class="fields" role="group" aria-label="Schema of the ${part}">
-        <${Field} label="Subject" placeholder=${ownSubject} disabled=${hasId} ...${bind("subject")} />
-        <${Field} label="Version" type="number" min="1" placeholder="latest" disabled=${hasId} ...${bind("version")} />
-        <${Field} label="Schema id" type="number" min="1" placeholder="by the subject" ...${bind("id")} />
+        <${Field} label="Subject" placeholder=${subject} disabled=${hasId} ...${bind("subject")} />
+        <${Field}
+          label="Version"
+          type="number"
+          min="1"
+          placeholder="latest"
+          disabled=${Boolean(id)}
+          ...${bind("version")}
+        />
+        <${Field} label="Schema id" type="number" min="1" placeholder=${id || "by the subject"} ...${bind("id")} />
         <${Field} label="Protobuf message" placeholder="by @type or the fields" ...${bind("message")} />
       </div>
     </details>

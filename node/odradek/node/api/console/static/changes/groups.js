@@ -1,6 +1,6 @@
 // Resets the offsets of a group, skips a record, and deletes a group.
 
-import { call, offsetsAt } from "../lib/api.js";
+import { READ_UNCOMMITTED, call, list, offsetsAt } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { plural, sum, visible } from "../lib/format.js";
 import { partitionKey } from "../lib/lag.js";
@@ -9,7 +9,7 @@ import { html, useState } from "../lib/preact.js";
 import { go, link } from "../lib/route.js";
 import { useSession } from "../lib/session.js";
 import { offsetRanges } from "../lib/sizes.js";
-import { Change, Field, useForm } from "../ui/change.js";
+import { Change, Field, requireUnchanged, useForm } from "../ui/change.js";
 import { Name } from "../ui/parts.js";
 import { Table } from "../ui/table.js";
 
@@ -23,14 +23,23 @@ const WITHOUT_COMMIT = " Where the group has no commit and began at the end, it 
 const hasMembers = (group) =>
   group.members.length > 0 && `The group has ${plural(group.members.length, "member")}. Stop its consumers first.`;
 
+/** Moves partitions `to` new offsets, unless a consumer has committed another `offset` than the dialog has shown. */
+async function setOffsets({ groupId }, moves) {
+  const offsets = await list("GroupService/ListGroupOffsets", "offsets", { groupId });
+  const committed = new Map(offsets.map((one) => [partitionKey(one), one.offset]));
+  for (const move of moves)
+    requireUnchanged(`The offset of ${partitionKey(move)}`, move.offset, committed.get(partitionKey(move)));
+  const positions = moves.map(({ topic, partition, to }) => ({ topic, partition, position: { offset: String(to) } }));
+  await call("GroupService/SetGroupOffsets", { groupId, positions });
+}
+
 /** Resets all partitions of the topics in `offsets`, or `only` one. Without any, the user names a topic. */
 export function ResetOffsets({ group, offsets, only }) {
   const [form, bind] = useForm({ topic: "", to: "start", time: "", offset: "" });
   const topics = [...new Set(offsets.map((one) => one.topic))];
   const chosen = form.topic ? [form.topic] : topics;
   const { position, word } = targetOf(form);
-  const load = (options) =>
-    position && chosen.length ? movesTo(position, chosen, only, offsets, options) : undefined;
+  const load = (options) => (position && chosen.length ? movesTo(position, chosen, only, offsets, options) : undefined);
   const { data: moves, error } = useLoad(load, [position, chosen, offsets.map((one) => one.committedOffset)]);
   const stuck = moves?.find((one) => one.problem);
   const problem =
@@ -43,8 +52,7 @@ export function ResetOffsets({ group, offsets, only }) {
     (stuck && `Partition ${stuck.partition} of ${stuck.topic} ${stuck.problem}.`);
   const run = async () => {
     // The offsets that the user has seen, even if more records have arrived since.
-    const positions = moves.map(({ topic, partition, to }) => ({ topic, partition, position: { offset: String(to) } }));
-    await call("GroupService/SetGroupOffsets", { groupId: group.groupId, positions });
+    await setOffsets(group, moves);
     return `The offsets of ${visible(group.groupId)} are reset.`;
   };
   const [again, skipped] = [-1, 1].map((sign) =>
@@ -86,7 +94,13 @@ export function ResetOffsets({ group, offsets, only }) {
       ${form.to === "time" && html`<${Field} label="Local time" type="datetime-local" step="1" ...${bind("time")} />`}
       ${
         form.to === "offset" &&
-        html`<${Field} label="Offset" hint=${!only && "in each partition"} type="number" min="0" ...${bind("offset")} />`
+        html`<${Field}
+          label="Offset"
+          hint=${!only && "in each partition"}
+          type="number"
+          min="0"
+          ...${bind("offset")}
+        />`
       }
       ${!problem && html`<${Table} label="New offsets" columns=${columns} rows=${moves} isSearchable=${false} />`}
     <//>
@@ -139,6 +153,7 @@ async function nextRecord(row, options) {
   const offset = placeOf(row);
   if (offset === row.firstUnreadOffset) return offset;
   const request = { topic: row.topic, partitions: [row.partition], start: { offset }, limit: 1, maxFieldBytes: 1 };
+  request.isolationLevel = READ_UNCOMMITTED;
   for (;;) {
     const page = await call("RecordService/ReadRecords", request, options);
     if (page.records.length) return page.records[0].record.offset;
@@ -159,8 +174,7 @@ export function SkipRecord({ group, only }) {
   }
   const offset = String(BigInt(skipped) + 1n);
   const run = async () => {
-    const positions = [{ topic, partition, position: { offset } }];
-    await call("GroupService/SetGroupOffsets", { groupId: group.groupId, positions });
+    await setOffsets(group, [{ topic, partition, offset: seen.committedOffset, to: offset }]);
     return `The group ${visible(group.groupId)} skips offset ${skipped} of ${partitionKey(only)}.`;
   };
   const problem =
@@ -180,7 +194,7 @@ export function SkipRecord({ group, only }) {
 
 export function DeleteGroup({ group }) {
   const run = async () => {
-    await call("GroupService/DeleteGroup", { groupId: group.groupId, refuseQueue: true });
+    await call("GroupService/DeleteGroup", { groupId: group.groupId });
     go(["groups"]);
     return `The group ${visible(group.groupId)} is deleted.`;
   };

@@ -7,28 +7,29 @@ import { html } from "../lib/preact.js";
 import { useSession } from "../lib/session.js";
 import { Change, Check, Field, pairs, useForm } from "../ui/change.js";
 import { Name } from "../ui/parts.js";
-import { EncodingFields, encodeOptions, useEncoding, useSubjects } from "./encoding.js";
+import { EncodingFields, encodeOptions, useEncoding, useSchemas } from "./encoding.js";
 import { TombstoneEffect, publish } from "./keys.js";
 
-export function Publish({ topic, partitionCount }) {
+/** `topic` is a Topic of the API. */
+export function Publish({ topic: described }) {
+  const { name: topic, partitionCount } = described;
   const [form, bind] = useForm({ value: "", key: "", partition: "", headers: "", isTombstone: false });
   const headers = pairs(form.headers);
   const value = form.isTombstone ? undefined : form.value;
   const key = form.key || undefined;
-  const subjects = useSubjects(topic);
-  const keyEncoding = useEncoding(topic, "key", subjects.data);
-  const valueEncoding = useEncoding(topic, "value", subjects.data);
-  const encodings = [key && keyEncoding, !form.isTombstone && valueEncoding].filter((one) => one?.isOn);
-  const warnings = [
-    !subjects.data && subjects.error && `The topic may need a schema, which is not known: ${subjects.error.message}`,
-    valueEncoding.isOffered &&
-      !valueEncoding.isOn &&
-      !form.isTombstone &&
-      "Consumers that expect the topic's schema cannot read a value without it.",
-  ].filter(Boolean);
+  const schemas = useSchemas(described);
+  const keyEncoding = useEncoding(topic, "key", schemas.data?.key);
+  const valueEncoding = useEncoding(topic, "value", schemas.data?.value);
+  const written = [key && keyEncoding, !form.isTombstone && valueEncoding].filter(Boolean);
+  const encodings = written.filter((one) => one.isOn);
+  const warnings = written
+    .filter((one) => one.isOffered && !one.isOn)
+    .map(({ part }) => `Consumers that expect the topic's schema cannot read a ${part} without it.`);
+  if (schemas.error) warnings.push(`The topic may need a schema, which is not known: ${schemas.error.message}`);
   const partition = form.partition ? Number(form.partition) : undefined;
   const isByHash = key && partition === undefined && partitionCount !== 1;
   const problem =
+    encodings.find((one) => one.problem)?.problem ||
     (!headers && "Write each header on a line, as NAME=VALUE.") ||
     (form.isTombstone && !key && "A tombstone needs a key.") ||
     (form.isTombstone &&
@@ -42,8 +43,8 @@ export function Publish({ topic, partitionCount }) {
       headers: headers.map(([key, text]) => ({ key, value: toBase64(text) })),
       partition,
     });
-  const written = valueEncoding.isOn ? "an encoded value" : `a value of ${size(new Blob([form.value]).size)}`;
-  const what = form.isTombstone ? "a tombstone" : written;
+  const aValue = valueEncoding.isOn ? "an encoded value" : `a value of ${size(new Blob([form.value]).size)}`;
+  const what = form.isTombstone ? "a tombstone" : aValue;
   const where = partition === undefined ? "" : `partition ${partition} of `;
   const note = form.isTombstone
     ? html`<${TombstoneEffect} topic=${topic} />`
@@ -61,7 +62,7 @@ export function Publish({ topic, partitionCount }) {
       title="Publish a message"
       verb="Publish"
       command=${command(useSession(), "produce", [topic], options, value)}
-      isChecking=${!subjects.data && !subjects.error}
+      isChecking=${!schemas.data}
       ...${{ effect, problem, warnings, run }}
     >
       <${Field}

@@ -1,6 +1,6 @@
 // Creates, redrives, purges and deletes queues. `queue` is a Queue of the API.
 
-import { call } from "../lib/api.js";
+import { call, list } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { count, plural, size, sum, visible } from "../lib/format.js";
 import { html } from "../lib/preact.js";
@@ -11,9 +11,25 @@ import { Name } from "../ui/parts.js";
 import { useTypedSettings } from "./settings.js";
 
 const MAX_BYTES = "odradek.share.max.bytes";
+/** With the options of the command, which the node names when it needs a choice. */
+const STARTS = [
+  ["", "The default"],
+  ["EDGE_EARLIEST", "The topic's oldest message (--from-start)"],
+  ["EDGE_LATEST", "New messages only (--from-end)"],
+];
 
-export function CreateQueue() {
-  const [form, bind] = useForm({ name: "", topic: "", isOrdered: false, maxLength: "", maxBytes: "" });
+const existsAlready = (name) => `The queue ${visible(name)} exists. Enter another name, or change it in its Settings.`;
+
+/** CreateQueue changes a queue that exists, so the dialog looks first. */
+async function requireNewQueue(name) {
+  const names = await list("QueueService/ListQueues", "queues", {});
+  if (names.includes(name)) throw new Error(existsAlready(name));
+  if (names.errors.length) throw new Error(`it is not known whether the queue exists: ${names.errors.join("; ")}`);
+}
+
+/** `others` are the names of the queues that the page lists. */
+export function CreateQueue({ others = [] }) {
+  const [form, bind] = useForm({ name: "", topic: "", start: "", isOrdered: false, maxLength: "", maxBytes: "" });
   const name = form.name.trim();
   const topic = form.topic.trim();
   const typedBytes = form.maxBytes.trim();
@@ -23,20 +39,37 @@ export function CreateQueue() {
   const problem =
     typed.problem ||
     (!name && "Enter a name.") ||
+    (others.includes(name) && existsAlready(name)) ||
     ([maxLength, maxBytes].some((limit) => limit < 1) && "Enter a limit of at least 1, or none.");
   const run = async () => {
-    const request = { queue: name, topic, ordered: form.isOrdered || undefined, maxLength, maxBytes };
-    const { created } = await call("QueueService/CreateQueue", request);
+    await requireNewQueue(name);
+    const request = {
+      queue: name,
+      topic,
+      start: form.start || undefined,
+      ordered: form.isOrdered || undefined,
+      maxLength,
+      maxBytes,
+    };
+    await call("QueueService/CreateQueue", request);
     go(["queues", name]);
-    return `The queue ${visible(name)} ${created ? "is created" : "existed, and has these settings now"}.`;
+    return `The queue ${visible(name)} is created.`;
   };
   const limits = [maxLength && plural(maxLength, "message"), maxBytes && size(maxBytes)].filter(Boolean);
   const effect = html`
     Creates the queue <${Name} text=${name} /> on the topic <${Name} text=${topic || name} />.
+    ${form.start === "EDGE_LATEST" && " It skips the messages that the topic has already."}
     ${form.isOrdered && " Messages with one key run one after the other."}
     ${limits.length > 0 && ` It refuses publishers when its ready messages reach ${limits.join(" or ")}.`}
   `;
-  const options = { "-t": topic, "--ordered": form.isOrdered, "--max-length": maxLength, "--max-bytes": typedBytes };
+  const options = {
+    "-t": topic,
+    "--from-start": form.start === "EDGE_EARLIEST",
+    "--from-end": form.start === "EDGE_LATEST",
+    "--ordered": form.isOrdered,
+    "--max-length": maxLength,
+    "--max-bytes": typedBytes,
+  };
   return html`
     <${Change}
       title="Create a queue"
@@ -47,6 +80,7 @@ export function CreateQueue() {
     >
       <${Field} label="Name" ...${bind("name")} />
       <${Field} label="Topic" hint="optional" placeholder="the queue's name" ...${bind("topic")} />
+      <${Field} label="Start at" choices=${STARTS} ...${bind("start")} />
       <div class="fields">
         <${Field} label="Length limit" type="number" min="1" placeholder="no limit" ...${bind("maxLength")} />
         <${Field} label="Size limit" hint="such as 500MB" placeholder="no limit" ...${bind("maxBytes")} />
@@ -141,7 +175,7 @@ export function PurgeQueue({ queue: { name, counts, sqs }, isDeadFirst }) {
 export function DeleteQueue({ queue: { name, workers, amqp, sqs } }) {
   const isDeclared = Boolean(amqp || sqs);
   const run = async () => {
-    await (isDeclared ? call("TopicService/DeleteTopic", { name }) : call("GroupService/DeleteGroup", { groupId: name }));
+    await (isDeclared ? call("TopicService/DeleteTopic", { name }) : call("QueueService/DeleteQueue", { queue: name }));
     go(["queues"]);
     return `The queue ${visible(name)} is deleted.`;
   };
@@ -149,7 +183,8 @@ export function DeleteQueue({ queue: { name, workers, amqp, sqs } }) {
     ? html`Deletes <${Name} text=${name} /> with its messages${amqp && " and bindings, and cancels its consumers"}.`
     : html`Deletes <${Name} text=${name} /> with its settings, and forgets which messages are unfinished. Its topics
         stay.`;
-  const problem = !isDeclared && workers.length > 0 && `The queue has ${plural(workers.length, "worker")}. Stop them first.`;
+  const problem =
+    !isDeclared && workers.length > 0 && `The queue has ${plural(workers.length, "worker")}. Stop them first.`;
   const same = command(useSession(), "queue delete", [name]);
   return html`<${Change}
     title="Delete the queue"

@@ -4,12 +4,13 @@ import { call, post } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { sentence, visible } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
-import { html } from "../lib/preact.js";
+import { html, useState } from "../lib/preact.js";
 import { useSession } from "../lib/session.js";
-import { Change, Check, Field, useForm } from "../ui/change.js";
+import { Change, Check, Field, requireUnchanged, useForm } from "../ui/change.js";
 import { Name } from "../ui/parts.js";
 
-export function ChangeSetting({ type, resource, config, isOwn }) {
+export function ChangeSetting({ type, resource, config: latest, isOwn }) {
+  const [config] = useState(latest);
   const [form, bind] = useForm({ value: config.value ?? "", isReset: false });
   const typed = form.value.trim();
   const changesTo = (value) => [
@@ -18,6 +19,8 @@ export function ChangeSetting({ type, resource, config, isOwn }) {
   const { values, warnings, mayDelete, problem, isChecking } = useTypedSettings(changesTo(typed), resource);
   const value = values[config.name] ?? typed;
   const run = async () => {
+    const { configs } = await call("ConfigService/ListConfigs", { resource, names: [config.name] });
+    requireUnchanged(`The setting ${config.name}`, config.value, configs[0]?.value);
     await call("ConfigService/UpdateConfigs", { resource, changes: changesTo(value) });
     return `${visible(config.name)} is ${form.isReset ? "reset" : "changed"}.`;
   };

@@ -3,10 +3,10 @@
 import { call, list } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { plural } from "../lib/format.js";
-import { html } from "../lib/preact.js";
+import { html, useState } from "../lib/preact.js";
 import { go } from "../lib/route.js";
 import { useSession } from "../lib/session.js";
-import { Change, Field, pairs, useForm } from "../ui/change.js";
+import { Change, Field, pairs, requireUnchanged, useForm } from "../ui/change.js";
 import { Name } from "../ui/parts.js";
 import { useTypedSettings } from "./settings.js";
 
@@ -58,8 +58,20 @@ export function CreateTopic() {
   `;
 }
 
-export function PurgeTopic({ topic }) {
+/** Returns a function for `run` that refuses a topic which was deleted and created again while the dialog was open. */
+function useSameTopic({ name, topicId }) {
+  const [seen] = useState(topicId);
+  return async () => {
+    const { topic } = await call("TopicService/GetTopic", { name });
+    requireUnchanged(`The topic ${name}`, seen, topic.topicId);
+  };
+}
+
+export function PurgeTopic({ topic: described }) {
+  const topic = described.name;
+  const requireSameTopic = useSameTopic(described);
   const run = async () => {
+    await requireSameTopic();
     const partitions = await list("TopicService/ListPartitions", "partitions", { topic });
     await call("TopicService/DeleteRecords", {
       before: partitions.map(({ partition }) => ({ topic, partition, offset: -1 })),
@@ -78,8 +90,11 @@ export function PurgeTopic({ topic }) {
   />`;
 }
 
-export function DeleteTopic({ topic }) {
+export function DeleteTopic({ topic: described }) {
+  const topic = described.name;
+  const requireSameTopic = useSameTopic(described);
   const run = async () => {
+    await requireSameTopic();
     await call("TopicService/DeleteTopic", { name: topic });
     go(["topics"]);
     return `The topic ${topic} is deleted.`;

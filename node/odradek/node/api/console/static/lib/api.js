@@ -3,10 +3,16 @@
 
 /** With the path, because one proxy may serve several clusters. */
 const SESSION_KEY = `odradek.session${location.pathname}`;
+/** The sessions whose logout the node has not confirmed yet. The page uses them for nothing else. */
+const ENDING_KEY = `odradek.ending${location.pathname}`;
+const LOGOUT_TIMEOUT_MS = 3000;
 const TIMEOUT_MS = 15_000;
 const PAGE_SIZE = 1000;
 /** For the errors of the schema registry, by their HTTP status. */
 const CODES = { 403: "permission_denied", 404: "not_found", 422: "invalid_argument" };
+
+export const READ_COMMITTED = "ISOLATION_LEVEL_READ_COMMITTED";
+export const READ_UNCOMMITTED = "ISOLATION_LEVEL_READ_UNCOMMITTED";
 
 /** Sends "login-needed" when the node asks for a login. After a change by the user, it sends "result" and "changed". */
 export const events = new EventTarget();
@@ -105,7 +111,8 @@ export async function list(method, field, request, { signal, show, onPage } = {}
 export async function offsetsAt(partitions, position, options) {
   if (!partitions.length) return [];
   const asked = partitions.map(({ topic, partition }) => ({ topic, partition, position }));
-  const response = await call("LogService/ListOffsets", { partitions: asked, askLeaders: true }, options);
+  const request = { partitions: asked, askLeaders: true, isolationLevel: READ_UNCOMMITTED };
+  const response = await call("LogService/ListOffsets", request, options);
   return response.partitions.map((one) => (one.error ? undefined : Number(one.offset)));
 }
 
@@ -125,13 +132,25 @@ function orNothing(error) {
   if (!(error instanceof ApiError)) throw error;
 }
 
-export const wasLoggedIn = () => localStorage.getItem(SESSION_KEY) !== null;
-
 export async function logIn(authorization) {
   localStorage.setItem(SESSION_KEY, (await post("console/login", {}, { authorization })).session);
 }
 
-export async function logOut() {
-  await post("console/logout").catch(orNothing);
+const endingSessions = () => JSON.parse(localStorage.getItem(ENDING_KEY) ?? "[]");
+export const isLoggingOut = () => endingSessions().length > 0;
+
+/** Stops using the session at once. `finishLogouts` ends it in the node. */
+export function logOut() {
+  const session = localStorage.getItem(SESSION_KEY);
+  if (session) localStorage.setItem(ENDING_KEY, JSON.stringify([...endingSessions(), session]));
   localStorage.removeItem(SESSION_KEY);
+}
+
+/** Asks the node to end the sessions that were logged out of. One whose request is lost stays for the next call. */
+export async function finishLogouts() {
+  for (const session of endingSessions()) {
+    const options = { authorization: `Session ${session}`, timeoutMs: LOGOUT_TIMEOUT_MS };
+    if (!(await post("console/logout", {}, options).catch(orNothing))) return;
+    localStorage.setItem(ENDING_KEY, JSON.stringify(endingSessions().filter((one) => one !== session)));
+  }
 }

@@ -1,6 +1,6 @@
 // Reads the records of a topic for the Messages page, with repeated calls of ReadRecords: pages, searches and the tail.
 
-import { call, events } from "./api.js";
+import { READ_UNCOMMITTED, call, events } from "./api.js";
 import { DECODED_BYTES_MAX, schemaIdOf } from "./decoding.js";
 import { pause } from "./load.js";
 import { useEffect, useRef, useState } from "./preact.js";
@@ -17,6 +17,7 @@ const TAIL_WAIT_MS = 1000;
 const TAIL_PAUSE_MS = 500;
 const RETRY_MS = 2000;
 
+export const isCommitted = ({ transaction }) => /_(COMMITTED|UNSPECIFIED)$/.test(transaction);
 const isCutWithSchema = ({ isCut, record }) => isCut && [record.key, record.value].some(schemaIdOf);
 
 /**
@@ -136,9 +137,13 @@ function withOutcomes(items) {
   });
 }
 
-/** Returns the record at an offset, or undefined if the partition has none there. `maxFieldBytes` 0 cuts nothing. */
+/**
+ * Returns the record at an offset with its outcome, or undefined if the partition has none there.
+ * `maxFieldBytes` 0 cuts nothing.
+ */
 export async function readOne(topic, partition, offset, maxFieldBytes, options) {
-  const request = { topic, partitions: [partition], start: { offset }, limit: 1, includeMarkers: true, maxFieldBytes };
+  const everything = { includeMarkers: true, isolationLevel: READ_UNCOMMITTED };
+  const request = { topic, partitions: [partition], start: { offset }, limit: 1, maxFieldBytes, ...everything };
   while (true) {
     const page = await call("RecordService/ReadRecords", request, options);
     if (page.unread.length) throw new Error(page.unread[0].error.message);

@@ -57,7 +57,7 @@ export function Health({ cluster, nodes, checkup, isStale }) {
       ${
         findings.length > FINDINGS_AT_FIRST &&
         html`<div class="table-end">
-          <button class="quiet" aria-expanded=${showsAll} onClick=${() => setShowsAll(!showsAll)}>
+          <button type="button" class="quiet" aria-expanded=${showsAll} onClick=${() => setShowsAll(!showsAll)}>
             ${showsAll ? "Show fewer" : `Show all ${findings.length} findings`}
           </button>
         </div>`

@@ -1,10 +1,11 @@
 // The login, with a password or an OAuth token of the cluster.
 
-import { logIn, wasLoggedIn } from "../lib/api.js";
+import { logIn } from "../lib/api.js";
 import { toBase64 } from "../lib/bytes.js";
+import { sentence, visible } from "../lib/format.js";
 import { html, useState } from "../lib/preact.js";
 import { Field, useForm } from "../ui/change.js";
-import { Failure } from "../ui/parts.js";
+import { Failure, Notice } from "../ui/parts.js";
 
 /** What is shown in place of the console. */
 export const Door = ({ children }) => html`
@@ -16,11 +17,14 @@ export const Door = ({ children }) => html`
   </main>
 `;
 
-export function Login({ logins, onLogin }) {
+export const Unconfirmed = () => html`
+  <${Notice} tone="warning">The node has not confirmed your logout. Keep this page open: it keeps trying.<//>
+`;
+
+export function Login({ session: { logins, whyEnded, isLoggingOut }, onLogin }) {
   const [form, bind] = useForm({ name: "", password: "", token: "" });
   const [hasPassword, setHasPassword] = useState(logins.includes("password"));
   const [{ isRunning, error }, setState] = useState({});
-  const [hasEnded] = useState(wasLoggedIn);
   const submit = async (event) => {
     event.preventDefault();
     setState({ isRunning: true });
@@ -36,9 +40,8 @@ export function Login({ logins, onLogin }) {
   return html`
     <${Door}>
       <form class="stack" onSubmit=${submit}>
-        <p class="muted">
-          ${hasEnded ? "Your login has expired, or the node has restarted." : "Log in as a user of this cluster."}
-        </p>
+        ${isLoggingOut && html`<${Unconfirmed} />`}
+        <p class="muted">${whyEnded ? visible(sentence(whyEnded)) : "Log in as a user of this cluster."}</p>
         ${
           hasPassword
             ? html`<${Field} label="User name" autocomplete="username" required autofocus ...${bind("name")} />
@@ -58,7 +61,7 @@ export function Login({ logins, onLogin }) {
               />`
         }
         ${error && html`<${Failure} error=${error} />`}
-        <button class="primary" aria-busy=${isRunning}>Log in</button>
+        <button type="submit" class="primary" aria-busy=${isRunning}>Log in</button>
         ${
           logins.length > 1 &&
           html`<button type="button" class="quiet" onClick=${() => setHasPassword(!hasPassword)}>

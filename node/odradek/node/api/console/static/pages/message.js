@@ -4,7 +4,7 @@ import { DeleteKey } from "../changes/keys.js";
 import { download, fromBase64 } from "../lib/bytes.js";
 import { useLoad } from "../lib/load.js";
 import { html, useState } from "../lib/preact.js";
-import { readOne } from "../lib/reading.js";
+import { isCommitted, readOne } from "../lib/reading.js";
 import { link } from "../lib/route.js";
 import { ChangeButton } from "../ui/change.js";
 import { Icon } from "../ui/icons.js";
@@ -17,17 +17,18 @@ const RELOAD_MS = 60_000;
 
 export function Message({ topic, partition, offset }) {
   const load = async (options) => ({ item: await readOne(topic, partition, offset, SHOWN_BYTES, options) });
-  const around = link(["topics", topic, "messages"], { from: "offset", at: offset, partition });
+  const around = (show) => link(["topics", topic, "messages"], { from: "offset", at: offset, partition, show });
+  const listOf = (item) => around(isCommitted(item) && !isMarker(item) ? "" : "all");
   const content = ({ item }) =>
     item
       ? html`<div class="card padded">
           <${Record}
             item=${item}
-            actions=${html`<${Actions} ...${{ topic, item }} /><a class="button" href=${around}>List from here</a>`}
+            actions=${html`<${Actions} ...${{ topic, item }} /><a class="button" href=${listOf(item)}>List from here</a>`}
           />
         </div>`
       : html`<${Empty} title="Partition ${partition} has no record at offset ${offset}">
-          Retention or compaction has removed it, or it is not written yet. <a href=${around}>List the next ones</a>.
+          Retention or compaction has removed it, or it is not written yet. <a href=${around()}>List the next ones</a>.
         <//>`;
   return html`<${Loaded} state=${useLoad(load, [topic, partition, offset], RELOAD_MS)}>${content}<//>`;
 }
@@ -67,6 +68,8 @@ function Download({ topic, item }) {
   if (isMarker(item) || record.value === undefined) return null;
   return html`
     ${error && html`<${Failure} error=${error} />`}
-    <button onClick=${() => save().then(setError, setError)}><${Icon} name="download" />Download value</button>
+    <button type="button" onClick=${() => save().then(setError, setError)}>
+      <${Icon} name="download" />Download value
+    </button>
   `;
 }

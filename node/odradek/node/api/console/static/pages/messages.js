@@ -1,18 +1,18 @@
 // The messages of a topic: the newest, or from a position, with a search and a live tail.
 
-import { events } from "../lib/api.js";
-import { fromBase64, download, toBase64, utf8 } from "../lib/bytes.js";
+import { READ_COMMITTED, READ_UNCOMMITTED } from "../lib/api.js";
+import { toBase64 } from "../lib/bytes.js";
 import { helloCommand } from "../lib/command.js";
 import { count, duration, plural } from "../lib/format.js";
 import { html, useState } from "../lib/preact.js";
-import { PAGE_RECORDS, readOne, useReading } from "../lib/reading.js";
+import { PAGE_RECORDS, useReading } from "../lib/reading.js";
 import { go } from "../lib/route.js";
 import { useSession } from "../lib/session.js";
 import { useForm } from "../ui/change.js";
-import { Icon } from "../ui/icons.js";
 import { Command, Failure, Loading, Notice } from "../ui/parts.js";
-import { RecordList, SIZE_COLUMN, isMarker } from "../ui/records.js";
+import { RecordList, SIZE_COLUMN } from "../ui/records.js";
 import { Search } from "../ui/table.js";
+import { DownloadAll } from "./download.js";
 import { Unfolded } from "./message.js";
 
 const STARTS = [
@@ -26,12 +26,16 @@ const PLACES = [
   ["key", "Key"],
   ["header", "Header"],
 ];
+const OUTCOMES = [
+  ["", "Committed"],
+  ["all", "Also aborted"],
+];
 const HINTS = { "": "Search for text", key: "Search for a whole key", header: "Search for NAME or NAME=VALUE" };
 const SEARCH_CHARACTERS_MAX = 256;
 /** With more partitions than this, a partition is typed and not chosen from a menu. */
 const MENU_PARTITIONS_MAX = 100;
 
-/** `query` is that of the address: from, at (an offset, or a time in ms), partition, q (the search), and in. */
+/** `query` is that of the address: from, at (an offset, or a time in ms), partition, q (the search), in, and show. */
 export function Messages({ topic, query }) {
   const { isGone } = useSession();
   const request = requestOf(topic.name, query);
@@ -50,7 +54,7 @@ export function Messages({ topic, query }) {
       unread.length > 0 &&
       html`<${Notice} tone="warning">
         Messages of partition ${unread.map((one) => one.partition).join(", ")} are missing: ${unread[0].error.message}.
-        <button onClick=${reading.restart}>Try again</button>
+        <button type="button" onClick=${reading.restart}>Try again</button>
       <//>`
     }
     ${
@@ -66,7 +70,7 @@ export function Messages({ topic, query }) {
             <i />Live
           </button>`
         }
-        <${DownloadAll} topic=${topic.name} items=${items.filter((one) => !isMarker(one))} />
+        <${DownloadAll} request=${request} isDisabled=${!items.length} />
       <//>
       ${request.filter && html`<${Progress} reading=${reading} />`}
       ${
@@ -93,7 +97,7 @@ export function Messages({ topic, query }) {
           </span>
           ${
             (remaining > 0 || error || !request.backward) &&
-            html`<button class="push" aria-busy=${isBusy} onClick=${() => isBusy || reading.more()}>
+            html`<button type="button" class="push" aria-busy=${isBusy} onClick=${() => isBusy || reading.more()}>
               ${error ? "Try again" : request.backward ? "Show older" : "Show newer"}
             </button>`
           }
@@ -103,13 +107,15 @@ export function Messages({ topic, query }) {
   `;
 }
 
-function requestOf(topic, { from, at, partition, q, in: place }) {
+function requestOf(topic, { from, at, partition, q, in: place, show }) {
   const start = { oldest: { edge: "EDGE_EARLIEST" }, offset: { offset: at }, time: { timestampMs: at } }[from];
   const [, headerKey, headerValue] = /^([^=]*)(?:=(.*))?$/s.exec(q ?? "");
   const header = { headerKey, headerValue: headerValue && toBase64(headerValue) };
   const key = q && { key: toBase64(q), keyMayBeJson: true };
   const filter = q ? (place === "key" ? key : place === "header" ? header : { text: q }) : undefined;
-  return { topic, partitions: partition ? [partition] : [], start, backward: !start, filter, includeMarkers: !filter };
+  const outcomes =
+    show === "all" ? { isolationLevel: READ_UNCOMMITTED, includeMarkers: !filter } : { isolationLevel: READ_COMMITTED };
+  return { topic, partitions: partition ? [partition] : [], start, backward: !start, filter, ...outcomes };
 }
 
 function Controls({ topic, query, onRepeat, children }) {
@@ -122,6 +128,7 @@ function Controls({ topic, query, onRepeat, children }) {
       partition: query.partition ?? "",
       in: query.in ?? "",
       q: query.q ?? "",
+      show: query.show ?? "",
     },
     JSON.stringify(query),
   );
@@ -135,6 +142,7 @@ function Controls({ topic, query, onRepeat, children }) {
       partition: form.partition,
       in: form.q && form.in,
       q: form.q,
+      show: form.show,
     });
     if (location.hash === before) onRepeat();
   };
@@ -180,19 +188,20 @@ function Controls({ topic, query, onRepeat, children }) {
             />`
           : topic.partitionCount > 1 && menu("Partition", "partition", partitions())
       }
+      ${menu("Transactions", "show", OUTCOMES)}
       <${Search}
         maxlength=${form.in ? undefined : SEARCH_CHARACTERS_MAX}
         label=${HINTS[form.in] ?? HINTS[""]}
         ...${bind("q")}
       />
       ${menu("Where to search", "in", PLACES)}
-      <button>Show</button>
+      <button type="submit">Show</button>
       <span class="row push">${children}</span>
     </form>
   `;
 }
 
-function Progress({ reading: { isBusy, scanned, remaining, more, stop } }) {
+function Progress({ reading: { isBusy, items, scanned, remaining, more, stop } }) {
   const total = scanned + remaining;
   return html`
     <div class="toolbar progress">
@@ -204,11 +213,13 @@ function Progress({ reading: { isBusy, scanned, remaining, more, stop } }) {
               ? "Searching…"
               : "Stopped"
             : `Searched ${count(scanned)} of ${plural(total, "record")}`
-        }
+        }${remaining > 0 && ` · ${count(items.length)} found so far`}
       </span>
       ${
         remaining !== 0 &&
-        html`<button class="push" onClick=${isBusy ? stop : more}>${isBusy ? "Stop" : "Continue"}</button>`
+        html`<button type="button" class="push" onClick=${isBusy ? stop : more}>
+          ${isBusy ? "Stop" : "Continue"}
+        </button>`
       }
     </div>
   `;
@@ -224,56 +235,5 @@ function NoMessages({ request, isLive }) {
       <p class="muted">Publish one here, or from a terminal.${isLive && " It appears by itself."}</p>
       <${Command} text=${helloCommand(session, request.topic)} />
     </div>
-  `;
-}
-
-const isCommitted = ({ transaction }) => /_(COMMITTED|UNSPECIFIED)$/.test(transaction);
-
-/**
- * Saves the listed messages in full, as the lines of JSON that `odradek produce -f json` reads.
- * It leaves out those that are not committed, because in a copy they would be.
- */
-function DownloadAll({ topic, items }) {
-  const [{ isBusy, error }, setState] = useState({});
-  const field = (name, base64) => {
-    const text = base64 === undefined ? null : utf8(fromBase64(base64));
-    return text === undefined ? { [`${name}_base64`]: base64 } : { [name]: text };
-  };
-  const lineOf = async (item) => {
-    const mayHaveEnded = item.transaction === "RECORD_OUTCOME_OPEN";
-    const whole = item.isCut || mayHaveEnded ? await readOne(topic, item.partition, item.record.offset, 0) : item;
-    if (!whole) throw new Error(`the record at offset ${item.record.offset} was deleted meanwhile`);
-    if (!isCommitted(whole)) return undefined;
-    const { offset, timestampMs, key, value, headers } = whole.record;
-    const named = headers.map((one) => ({ name: one.key, ...field("value", one.value) }));
-    const rest = JSON.stringify({ ...field("key", key), ...field("value", value), headers: named });
-    // Written by hand, because JavaScript's numbers have fewer than 64 bits.
-    const numbers = `"partition":${item.partition},"offset":${offset},"timestamp_ms":${timestampMs}`;
-    return new Blob([`{"topic":${JSON.stringify(topic)},${numbers},${rest.slice(1)}\n`]);
-  };
-  const save = async () => {
-    setState({ isBusy: true });
-    try {
-      const lines = [];
-      // In the order of the offsets, so that a copy has the newest value of each key last.
-      for (const item of items.toSorted((a, b) => a.partition - b.partition || a.record.offset - b.record.offset))
-        lines.push(await lineOf(item));
-      const kept = lines.filter(Boolean);
-      download(`${topic}.jsonl`, kept);
-      if (kept.length < lines.length) {
-        const saved = `${count(kept.length)} of ${plural(lines.length, "message")}`;
-        const detail = `Saved ${saved}, without the aborted and uncommitted ones.`;
-        events.dispatchEvent(new CustomEvent("result", { detail }));
-      }
-      setState({});
-    } catch (error) {
-      setState({ error });
-    }
-  };
-  return html`
-    ${error && html`<${Failure} error=${error} />`}
-    <button type="button" disabled=${!items.length} aria-busy=${isBusy} onClick=${() => isBusy || save()}>
-      <${Icon} name="download" />Download
-    </button>
   `;
 }

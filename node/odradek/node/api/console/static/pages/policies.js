@@ -24,7 +24,10 @@ const actions = (policy) => html`
 const COLUMNS = [
   text("Policy", "name"),
   text("Virtual host", "virtualHost", true),
-  text("Pattern", "pattern"),
+  {
+    ...text("Pattern", "pattern"),
+    show: ({ pattern }) => (pattern ? html`<${Name} text=${pattern} />` : html`<span class="muted">every name</span>`),
+  },
   { title: "Applies to", isMinor: true, value: (policy) => APPLIES_TO[policy.applyTo] ?? policy.applyTo },
   { title: "Priority", isNumber: true, isMinor: true, value: (policy) => policy.priority },
   text("Definition", "definition"),
@@ -37,7 +40,13 @@ export function Policies() {
     A policy gives a TTL, a length limit or a dead-letter exchange to the AMQP queues whose names match a pattern. It is
     listed for users who may describe all topics of its virtual host.
   <//>`;
-  const create = html`<${ChangeButton} label="Set policy" kind="primary" icon="plus" dialog=${SetPolicy} />`;
+  const create = html`<${ChangeButton}
+    label="Set policy"
+    kind="primary"
+    icon="plus"
+    dialog=${SetPolicy}
+    others=${state.data}
+  />`;
   return html`
     <${Page} title="AMQP policies" parent="Queues" actions=${create}>
       <${Loaded} state=${state}>

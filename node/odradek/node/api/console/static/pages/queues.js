@@ -76,7 +76,7 @@ export function Queues() {
     <a class="button" href=${link(["policies"])}>AMQP policies</a>
     <a class="button" href=${link(["sns-topics"])}>SNS topics</a>
     <${DownloadDefinitions} />
-    <${ChangeButton} label="Create queue" kind="primary" icon="plus" dialog=${CreateQueue} />
+    <${ChangeButton} label="Create queue" kind="primary" icon="plus" dialog=${CreateQueue} others=${state.data} />
   `;
   return html`
     <${Page} title="Queues" actions=${actions}>

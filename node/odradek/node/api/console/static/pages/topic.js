@@ -40,16 +40,9 @@ export function Topic({ name, rest: [word, partition, offset], query }) {
     topic.configs["cleanup.policy"]?.includes("compact") && "compacted",
   ];
   const actions = html`
-    <${ChangeButton} label="Purge" dialog=${PurgeTopic} topic=${name} />
-    <${ChangeButton} label="Delete" dialog=${DeleteTopic} topic=${name} />
-    <${ChangeButton}
-      label="Publish"
-      kind="primary"
-      icon="plus"
-      dialog=${Publish}
-      topic=${name}
-      partitionCount=${topic?.partitionCount}
-    />
+    <${ChangeButton} label="Purge" dialog=${PurgeTopic} topic=${topic} />
+    <${ChangeButton} label="Delete" dialog=${DeleteTopic} topic=${topic} />
+    <${ChangeButton} label="Publish" kind="primary" icon="plus" dialog=${Publish} topic=${topic} />
   `;
   const content = () => html`
     <${Tabs} path=${["topics", name]} tabs=${TABS} current=${tab} />

@@ -2,9 +2,9 @@
 
 import { call, callEach, list } from "../lib/api.js";
 import { command } from "../lib/command.js";
-import { duration, partitionList, visible, words } from "../lib/format.js";
+import { duration, partitionList, time, visible, words } from "../lib/format.js";
 import { useLoad } from "../lib/load.js";
-import { html } from "../lib/preact.js";
+import { html, useState } from "../lib/preact.js";
 import { useSession } from "../lib/session.js";
 import { Change, ChangeButton } from "../ui/change.js";
 import { Badge, Empty, Loaded, Name, Page } from "../ui/parts.js";
@@ -55,8 +55,7 @@ const COLUMNS = [
   {
     isNumber: true,
     show: (one) =>
-      one.state === ONGOING &&
-      html`<${ChangeButton} label="Abort" kind="quiet" dialog=${Abort} id=${one.transactionalId} />`,
+      one.state === ONGOING && html`<${ChangeButton} label="Abort" kind="quiet" dialog=${Abort} transaction=${one} />`,
   },
 ];
 
@@ -76,19 +75,24 @@ export function Transactions() {
   `;
 }
 
-function Abort({ id }) {
+function Abort({ transaction: { transactionalId: id, startTimeMs: latestStartMs } }) {
+  // The row goes on to show the producer's next transaction.
+  const [startTimeMs] = useState(latestStartMs);
+  const problem = latestStartMs !== startTimeMs && "That transaction has ended, and its producer has begun another.";
   const run = async () => {
-    await call("TransactionService/TerminateTransaction", { transactionalId: id });
+    await call("TransactionService/TerminateTransaction", { transactionalId: id, startTimeMs });
     return `The transaction of ${visible(id)} is aborted.`;
   };
-  const effect = html`Aborts the open transaction of <${Name} text=${id} />, so its records are never committed. Its
-    producer is fenced, and has to start again.`;
-  const same = command(useSession(), "transaction abort", [id]);
+  const effect = html`Aborts the transaction of <${Name} text=${id} /> that began at ${time(startTimeMs)}, so its
+    records are never committed. Its producer is fenced, and has to start again.`;
+  const same = command(useSession(), "transaction abort", [id], {
+    "--started": new Date(Number(startTimeMs)).toISOString(),
+  });
   return html`<${Change}
     title="Abort the transaction"
     verb="Abort"
     destroys=${id}
     command=${same}
-    ...${{ effect, run }}
+    ...${{ effect, problem, run }}
   />`;
 }

@@ -15,7 +15,14 @@ export function ChangeButton({ label, name, kind = "", icon, dialog, ...properti
   const { readOnly } = useSession();
   const title = readOnly ? "This console is read-only: see odradek.http.api" : undefined;
   return html`
-    <button class=${kind} aria-label=${name} disabled=${readOnly} title=${title} onClick=${() => setOpen(true)}>
+    <button
+      type="button"
+      class=${kind}
+      aria-label=${name}
+      disabled=${readOnly}
+      title=${title}
+      onClick=${() => setOpen(true)}
+    >
       ${icon && html`<${Icon} name=${icon} />`}${label}
     </button>
     ${isOpen && html`<${Close.Provider} value=${() => setOpen(false)}><${dialog} ...${properties} /><//>`}
@@ -61,8 +68,7 @@ export function Change({ title, verb, effect, problem, warnings = [], isChecking
     >
       <form class="stack" onSubmit=${submit}>
         <h2>${title}</h2>
-        ${children}
-        ${!problem && warnings.map((one) => html`<${Notice} tone="warning">${visible(sentence(one))}<//>`)}
+        ${children} ${!problem && warnings.map((one) => html`<${Notice} tone="warning">${visible(sentence(one))}<//>`)}
         <div class="effect stack ${destroys === undefined ? "" : "critical"}">
           ${problem ? html`<p class="muted">${problem}</p>` : html`<div>${effect}</div>`}
           ${
@@ -92,6 +98,7 @@ export function Change({ title, verb, effect, problem, warnings = [], isChecking
             Cancel
           </button>
           <button
+            type="submit"
             class=${destroys === undefined ? "primary" : "destructive"}
             disabled=${!isReady}
             aria-busy=${isRunning}
@@ -102,6 +109,12 @@ export function Change({ title, verb, effect, problem, warnings = [], isChecking
       </form>
     </dialog>
   `;
+}
+
+/** For `run`: refuses the change if `what` is `now` no longer as the user has `seen` it. */
+export function requireUnchanged(what, seen, now) {
+  if (JSON.stringify(seen) !== JSON.stringify(now))
+    throw new Error(`${what} has changed meanwhile, so nothing was done. Open this dialog again`);
 }
 
 /** An input with its label. `choices`, pairs of a value and its label, make it a menu, and `rows` a text area. */

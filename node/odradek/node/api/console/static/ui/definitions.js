@@ -19,7 +19,7 @@ export function DownloadDefinitions() {
     }
   };
   return html`
-    <button disabled=${isRunning} aria-busy=${isRunning} onClick=${save}>Download definitions</button>
+    <button type="button" disabled=${isRunning} aria-busy=${isRunning} onClick=${save}>Download definitions</button>
     ${error && html`<${Failure} error=${error} />`}
   `;
 }

@@ -64,7 +64,7 @@ function Row({ item, columns, unfolded, onUnfold }) {
   const cells = useMemo(
     () => html`
       <td class="offset">
-        <button aria-expanded=${isOpen} aria-label="Offset ${offset} of partition ${item.partition}">
+        <button type="button" aria-expanded=${isOpen} aria-label="Offset ${offset} of partition ${item.partition}">
           <${Icon} name="right" />${offset}
         </button>
       </td>

@@ -8,6 +8,7 @@ import { Icon } from "./icons.js";
 export const PAGE_ROWS = 50;
 /** How the user has left each table, for when they come back. */
 const views = new Map();
+export const forgetViews = () => views.clear();
 const collator = new Intl.Collator("en", { numeric: true });
 
 /**
@@ -56,7 +57,7 @@ export function Table({ label, columns, rows, details, empty, isSearchable = row
     >
       ${
         column.value && rows.length > 1
-          ? html`<button onClick=${() => sortBy(by)}>
+          ? html`<button type="button" onClick=${() => sortBy(by)}>
               ${column.title}${by === order.by && html`<${Icon} name=${order.isDown ? "down" : "up"} />`}
             </button>`
           : column.title || html`<span class="unseen">Actions</span>`
@@ -101,7 +102,10 @@ export function Rows({ label, columns, rows, head = plainHead, detailAt }) {
         </thead>
         <tbody>
           ${rows.map(
-            (row, at) => html`<tr key=${keyOf(row, at, columns)}>${columns.map((one) => cell(one, row, at))}</tr>`,
+            (row, at) =>
+              html`<tr key=${keyOf(row, at, columns)}>
+                ${columns.map((one) => cell(one, row, at))}
+              </tr>`,
           )}
         </tbody>
       </table>
@@ -128,10 +132,10 @@ export function Pager({ page, total, setPage }) {
   return html`
     <div class="table-end row">
       <span class="muted push">${count(page * PAGE_ROWS + 1)}–${count(last)} of ${count(total)}</span>
-      <button aria-label="Previous page" disabled=${page === 0} onClick=${() => setPage(page - 1)}>
+      <button type="button" aria-label="Previous page" disabled=${page === 0} onClick=${() => setPage(page - 1)}>
         <${Icon} name="left" />
       </button>
-      <button aria-label="Next page" disabled=${last === total} onClick=${() => setPage(page + 1)}>
+      <button type="button" aria-label="Next page" disabled=${last === total} onClick=${() => setPage(page + 1)}>
         <${Icon} name="right" />
       </button>
     </div>

@@ -52,7 +52,7 @@ export function Value({ label, base64, length }) {
         <span class="strong">${label}</span><span class="muted">${size(length)}</span>
         ${decoded.json && html`<span class="muted">schema ${schemaIdOf(base64)}</span>`}
         <span class="choices push" role="group" aria-label="View of the ${label.toLowerCase()}">
-          ${views.map((one) => html`<button aria-pressed=${one === view} onClick=${() => choose(one)}>${one}</button>`)}
+          ${views.map((one) => html`<button type="button" aria-pressed=${one === view} onClick=${() => choose(one)}>${one}</button>`)}
         </span>
       </div>
       <div class="code ${view.toLowerCase()}" tabindex="0" role="group" aria-label=${label}>${content[view]()}</div>
@@ -81,7 +81,7 @@ function Json({ node: { key, text, children }, depth }) {
             ${children.slice(0, most).map((child) => html`<${Json} node=${child} depth=${depth + 1} />`)}
             ${
               children.length > most &&
-              html`<button onClick=${() => setMost(5 * most)}>
+              html`<button type="button" onClick=${() => setMost(5 * most)}>
                 Show more (${count(children.length - most)} left)
               </button>`
             }
