@@ -1,18 +1,19 @@
-"""Warns of settings that the cluster accepts and ignores, and of those that may delete records."""
+"""Changes settings, and warns of those that the cluster accepts and ignores."""
 
 from __future__ import annotations
 
+import argparse
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
 from odradek.client.admin import Admin
+from odradek.client.cli.arguments.setting_losses import confirm_losses
 from odradek.client.cli.main import complain
 from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.client.errors import OdradekError
 from odradek.client.text.quantities import format_duration_ms
-from odradek.common.setting_rules import may_delete, warning_of_no_effect
-from odradek.common.windows import is_terminal
+from odradek.common.setting_rules import warning_of_no_effect
 
 _LOCAL_RETENTION: Final = ("local.retention.bytes", "local.retention.ms")
 _TIERS_ENABLE: Final = "remote.storage.enable"
@@ -47,22 +48,14 @@ async def _warn_of_local_retention(admin: Admin, topic: ConfigResource, settings
             )
 
 
-async def update_and_warn(
-    admin: Admin, resource: ConfigResource, changes: Sequence[ConfigChange], is_dry_run: bool
+async def update_settings(
+    options: argparse.Namespace, admin: Admin, resource: ConfigResource, changes: Sequence[ConfigChange]
 ) -> None:
-    """Change settings. At a terminal, warn of those that may delete records."""
-    new = {one.name: str(one.value) if one.operation == "set" else None for one in changes}
-    risky = [name for name in new if may_delete(name, None, new[name]) and is_terminal(0)]
-    old: dict[str, str | None] = {}
-    if risky:
-        with suppress(OdradekError):
-            old = {one.name: one.value async for one in admin.list_configs(resource, risky)}
-    await admin.update_configs(resource, changes, validate_only=is_dry_run)
-    for name in risky:
-        if may_delete(name, old.get(name), new[name]):
-            before = f" from {old[name]}" if old.get(name) else ""
-            complain(f"warning: with this change of {name}{before}, records may be deleted for good")
-    if resource.type == "group" and new.get("odradek.share.backoff.ms") and not is_dry_run:
+    """Change settings, after a confirmation if that deletes records. Raises CommandError or OdradekError."""
+    await confirm_losses(options, admin, resource, changes)
+    await admin.update_configs(resource, changes, validate_only=options.dry_run)
+    sets_backoff = any(one.name == "odradek.share.backoff.ms" and one.value for one in changes)
+    if resource.type == "group" and sets_backoff and not options.dry_run:
         await _warn_of_capped_backoff(admin, resource.name)
 
 

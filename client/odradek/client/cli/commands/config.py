@@ -19,6 +19,7 @@ from odradek.client.cli.main import (
     say,
     show_rows,
 )
+from odradek.client.cli.output.confirming import add_yes
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -38,7 +39,10 @@ _DETAILS: Final = {
     "set": """\
 Durations accept the units ms, s, min, h, d and w. Sizes accept KiB, MiB, GiB and TiB, or kB, MB, GB
 and TB for powers of 1000. Ambiguous values are rejected, such as a retention of 6m, which could
-mean minutes or months.""",
+mean minutes or months.
+
+If the change would delete existing records, as a lower retention can, the command asks first. In a
+script, it then needs --yes. The same holds for `config delete` and `topic alter-config`.""",
 }
 
 
@@ -65,10 +69,12 @@ def fill(parser: CommandParser) -> None:
         "settings", nargs="+", metavar="NAME=VALUE", help="the settings with their new values"
     )
     change.add_argument("--dry-run", action="store_true", help="check the change, but do not make it")
+    add_yes(change)
     delete = verbs.add("delete", _delete, "reset settings to their defaults")
     _resource(delete)
     delete.add_argument("names", nargs="+", metavar="NAME", help="names of settings")
     delete.add_argument("--dry-run", action="store_true", help="check the change, but do not make it")
+    add_yes(delete)
 
 
 def _resource(parser: CommandParser) -> None:
@@ -149,13 +155,13 @@ async def _get(options: argparse.Namespace) -> int:
 
 
 async def _set(options: argparse.Namespace) -> int:
-    from odradek.client.cli.arguments.setting_warnings import update_and_warn, warn_of_ignored
+    from odradek.client.cli.arguments.setting_warnings import update_settings, warn_of_ignored
     from odradek.client.descriptions import ConfigChange
 
     settings = parse_settings(options.settings)
     changes = [ConfigChange(name, value) for name, value in settings.items()]
     async with open_admin(options) as admin:
-        await update_and_warn(admin, _of(options), changes, options.dry_run)
+        await update_settings(options, admin, _of(options), changes)
         await warn_of_ignored(admin, _of(options), settings)
         if options.resource[0] == "node":
             await _warn_of_unknown(admin, list(settings))
@@ -181,13 +187,13 @@ async def _warn_of_unknown(admin: Admin, names: list[str]) -> None:
 
 
 async def _delete(options: argparse.Namespace) -> int:
-    from odradek.client.cli.arguments.setting_warnings import update_and_warn
+    from odradek.client.cli.arguments.setting_warnings import update_settings
     from odradek.client.descriptions import ConfigChange
 
     changes = [ConfigChange(name, operation="delete") for name in options.names]
     async with open_admin(options) as admin:
         unknown = await _unknown(admin, options)
-        await update_and_warn(admin, _of(options), changes, options.dry_run)
+        await update_settings(options, admin, _of(options), changes)
     for name in options.names:
         if name in unknown:
             complain(f"there is no setting {name} (`odradek config list` shows all)")

@@ -42,7 +42,8 @@ progress in a consumer group named TOPIC.redrive, so a second run does not send 
 again.""",
     "add-partitions": """\
 Existing records stay where they are, but keys may map to different partitions afterwards. Running
-producers can take 5 minutes to notice the new partitions.""",
+producers can take 5 minutes to notice the new partitions. A compacted topic that has records is
+refused, because new values and tombstones would miss the old records of their keys.""",
 }
 
 
@@ -105,6 +106,7 @@ def fill(parser: CommandParser) -> None:
         help="remove a value from a setting that holds a list; repeatable",
     )
     alter.add_argument("--dry-run", action="store_true", help="check the change, but do not make it")
+    add_yes(alter)
     add = verbs.add("add-partitions", _add_partitions, "add partitions to topics")
     _topics(add)
     add.add_argument(
@@ -380,7 +382,7 @@ async def _description(admin: Admin, name: str, *, with_offsets: bool) -> dict[s
 
 
 async def _alter_config(options: argparse.Namespace) -> int:
-    from odradek.client.cli.arguments.setting_warnings import update_and_warn, warn_of_ignored
+    from odradek.client.cli.arguments.setting_warnings import update_settings, warn_of_ignored
     from odradek.client.descriptions import ConfigChange, ConfigResource
 
     names = _names(options)
@@ -395,7 +397,7 @@ async def _alter_config(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
 
         async def alter(name: str) -> str:
-            await update_and_warn(admin, ConfigResource.topic(name), changes, options.dry_run)
+            await update_settings(options, admin, ConfigResource.topic(name), changes)
             if name == names[0]:
                 await warn_of_ignored(
                     admin,

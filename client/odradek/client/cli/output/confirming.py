@@ -2,7 +2,7 @@
 
 At a terminal a command shows what it will delete, and asks. With --yes it shows the same and does not ask. A script
 without a terminal gets neither, and makes no extra request. Only `cluster reassign` also warns a script, on standard
-error (`reassignments`)."""
+error (`reassignments`). A command whose name does not say that it deletes refuses a script instead (`insist`)."""
 
 from __future__ import annotations
 
@@ -42,6 +42,20 @@ def confirm(options: argparse.Namespace, lost: Table, question: str) -> None:
         sys.stderr.write(shown)
     elif not _agrees(f"{shown}{question} [y/N] "):
         raise CommandError("not confirmed: nothing was changed")
+
+
+def insist(options: argparse.Namespace, lost: Table, consequence: str) -> None:
+    """Like `confirm`, but a script needs --yes. With --dry-run, it only shows the table. Raises CommandError."""
+    from odradek.client.cli.output.rendering import render
+
+    if not lost.rows:
+        return
+    if is_shown(options) and not options.dry_run:
+        confirm(options, lost, f"{consequence.capitalize()}. Go on?")
+        return
+    sys.stderr.write(render(None, [lost], "table"))
+    if not options.dry_run:
+        raise CommandError(f"nothing was changed, because {consequence}: add --yes if that is meant")
 
 
 def offer(options: argparse.Namespace, question: str) -> bool:

@@ -102,15 +102,6 @@ def test_a_subscription_to_client_metrics_is_set_and_removed(odradek):
     assert odradek("config", "delete", "client-metrics:all", "metrics", "interval.ms").code == 0
 
 
-def test_a_shorter_retention_gets_a_warning_only_at_a_terminal(odradek, monkeypatch):
-    odradek("topic", "create", "kept")
-    change = "config", "set", "topic:kept"
-    assert not odradek(*change, "retention.ms=2h").err
-    monkeypatch.setattr("os.isatty", lambda descriptor: descriptor == 0)
-    assert "from 7200000, records may be deleted" in odradek(*change, "retention.ms=1h").err
-    assert not odradek(*change, "retention.ms=3h").err
-
-
 @pytest.mark.parametrize(
     ("resource", "name", "advice"),
     [

@@ -48,9 +48,12 @@ def test_describe_shows_each_tier_and_previews_count_both(node, alone):
 
     _, printed = at_terminal(grpc, b"n\n", "topic", "delete", "events")
     assert re.search(r"events +1 +8\b", printed)
+    for change in "remote.storage.enable=false", "retention.bytes=2MiB":
+        refused = alone("config", "set", "topic:events", change, "-s", grpc)
+        assert refused.code == exits.FAILED and "delete" in refused.err
     off = "remote.storage.enable=false", "remote.log.delete.on.disable=true"
     _, printed = at_terminal(grpc, b"", "config", "set", "topic:events", *off)
-    assert "remote.storage.enable from true, records may be deleted for good" in printed
+    assert "remote.storage.enable: is now false" in printed
 
 
 def test_the_advice_on_a_lost_object_lets_consumers_go_on(node, alone, tmp_path):
