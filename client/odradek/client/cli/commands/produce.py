@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import sys
 import time
 from collections.abc import AsyncIterator, Callable
@@ -39,6 +40,7 @@ from odradek.common.windows import IS_WINDOWS, is_terminal
 
 if TYPE_CHECKING:
     from odradek.client.cli.records.encoding import RecordEncoder
+    from odradek.client.cli.records.history import HistoryChecker
     from odradek.client.cli.records.input_reader import InputBatch, Splitter
     from odradek.client.cli.records.named_partitions import PartitionChecker
     from odradek.client.descriptions import Topic
@@ -46,6 +48,7 @@ if TYPE_CHECKING:
     from odradek.client.queue_options import QueueOptions
 
 COMPRESSIONS = ("none", "gzip", "snappy", "lz4", "zstd")
+_STDIN = re.compile(r"-|/dev/stdin|/dev/fd/\d+")
 
 _EXAMPLES = r"""  echo hello | odradek produce greetings
   odradek produce orders -K: -z zstd < orders.txt           lines such as KEY:VALUE
@@ -70,7 +73,10 @@ With `-f json`, each line is an object as `odradek consume -f json` or `kcat -J`
 field `value` is required. If the topic is new, the command gives it enough partitions for the
 numbers in the lines' `partition` fields.
 If a line names a partition that an existing topic lacks, the command warns and chooses a partition
-from the record's key.
+from the record's key. TOPIC, -p, --partitioner and -T take precedence over the lines' fields.
+
+A record whose timestamp is older than the topic's retention is refused. Files are checked for that
+before the first record is written.
 
 With `-f csv`, quoting follows RFC 4180. Empty rows and repeated header rows are skipped. CSV files
 are validated before the first record is written, but standard input is written up to the first bad
@@ -342,7 +348,7 @@ def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> S
 
         if options.skip_bad:
             raise exits.usage("--skip-bad needs a template or csv in -f, not json")
-        return partial(read_json_lines, encoded=options.encode or ())
+        return partial(read_json_lines, encoded=options.encode or (), allows_keys=options.key is None)
     if options.skip_bad and options.format is None and not options.encode:
         raise exits.usage("--skip-bad needs a template or csv in -f: without one, every line is a record")
     if options.format is not None:
@@ -350,7 +356,25 @@ def _cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> S
     return whole if options.whole_files else lambda read: lines_with_keys(read, options.key_delimiter)
 
 
+def _check_overlaps(options: argparse.Namespace) -> None:
+    """Refuse an option that --tombstone or a placeholder of -f would leave without effect. Raises CommandError."""
+    if options.tombstone and (options.format or options.key_delimiter is not None or options.whole_files):
+        raise exits.usage("--tombstone reads no input, so it takes no -f, -K or --whole-files")
+    letters = options.format.letters if isinstance(options.format, InputFormat) else ()
+    if "t" in letters and options.topic != "-":
+        raise exits.usage("%t in the format names each record's topic: give - as TOPIC")
+    for letter, flag, value in (
+        ("k", "-k", options.key),
+        ("p", "-p", options.partition),
+        ("p", "--partitioner", options.partitioner),
+        ("T", "-T", options.timestamp),
+    ):
+        if letter in letters and value is not None:
+            raise exits.usage(f"give either {flag} or %{letter} in the format")
+
+
 async def _run(options: argparse.Namespace) -> int:
+    _check_overlaps(options)
     if options.tombstone and (options.key is None or options.files):
         raise exits.usage("--tombstone needs -k KEY, and takes no FILE")
     if options.delivery_timeout < 1:
@@ -366,6 +390,7 @@ async def _run(options: argparse.Namespace) -> int:
 
 async def _produce(options: argparse.Namespace, encoder: RecordEncoder | None) -> int:
     from odradek.client.cli.output.progress import ProgressBar
+    from odradek.client.cli.records.history import HistoryChecker
     from odradek.client.cli.records.input_reader import feed, only
     from odradek.client.cli.records.named_partitions import PartitionChecker, check_topic
     from odradek.client.cli.records.partitioners import PARTITIONERS
@@ -378,8 +403,8 @@ async def _produce(options: argparse.Namespace, encoder: RecordEncoder | None) -
     if topic and "compact" in topic.configs.get("cleanup.policy", "") and options.key_delimiter is not None:
         cut = partial(lines_with_keys, delimiter=options.key_delimiter, needs_keys=True)
     tombstones, code = await _tombstones(options, topic, encoder) if options.tombstone else ([], exits.OK)
-    if options.format == "csv":
-        await _check_csv(options, encoder)
+    history = HistoryChecker(options)
+    await _check_files(options, encoder, history)
     from odradek.client.producer import Producer
 
     is_typed = not options.tombstone and not options.files and is_terminal(0)
@@ -406,7 +431,7 @@ async def _produce(options: argparse.Namespace, encoder: RecordEncoder | None) -
             compression=options.compression,
             delivery_timeout_ms=options.delivery_timeout,
         ) as producer:
-            await _send_all(options, producer, batches, checker, written)
+            await _send_all(options, producer, batches, checker, history, written)
     checker.tell_of_created()
     if written.skipped:
         complain(f"records skipped: {written.skipped}; the first: {written.first_skipped}")
@@ -432,18 +457,28 @@ async def _tombstones(
     return [InputRecord(None, key, partition=one) for one in partitions], code
 
 
-async def _check_csv(options: argparse.Namespace, encoder: RecordEncoder | None) -> None:
-    """Read CSV files once without writing, so that one with a fault can be mended and written again without duplicates.
-    Raises CommandError."""
+async def _check_files(
+    options: argparse.Namespace, encoder: RecordEncoder | None, history: HistoryChecker
+) -> None:
+    """Read files once without writing, so that they can be written again without duplicates after a refusal. This
+    finds records that are too old, and any fault of CSV. Raises CommandError."""
     from odradek.client.cli.records.input_reader import feed
 
-    if files := [name for name in filter(os.path.isfile, options.files) if name != "-"]:
-        batches = feed(files, _cut(options, lambda _: None), lambda _: None)
-        try:
-            async for _ in encoder.encode(batches, lambda _: None) if encoder else batches:
-                pass
-        except ValueError as error:
-            raise exits.CommandError(f"nothing was written: {error}") from None
+    # On macOS, a name for standard input shares its position, so it can be read only once.
+    files = [name for name in filter(os.path.isfile, options.files) if not _STDIN.fullmatch(name)]
+    is_csv = options.format == "csv"
+    has_times = options.format == "json" or "T" in getattr(options.format, "letters", ())
+    if not files or not (is_csv or (has_times and await history.may_refuse())):
+        return
+    batches = feed(files, _cut(options, lambda _: None), lambda _: None)
+    try:
+        async for batch in encoder.encode(batches, lambda _: None) if encoder and is_csv else batches:
+            await history.check(batch.records)
+    except (ValueError, exits.CommandError) as error:
+        # The other formats are written up to their first malformed record.
+        if is_csv or isinstance(error, exits.CommandError):
+            code = getattr(error, "exit_code", exits.FAILED)
+            raise exits.CommandError(f"nothing was written: {error}", code) from None
 
 
 class _Written:
@@ -480,6 +515,7 @@ async def _send_all(
     producer: Producer,
     batches: AsyncIterator[InputBatch],
     checker: PartitionChecker,
+    history: HistoryChecker,
     written: _Written,
 ) -> None:
     """Send the input records until the input ends or a record is rejected."""
@@ -489,6 +525,7 @@ async def _send_all(
     headers = tuple(options.header)
     try:
         async for batch in batches:
+            await history.check(batch.records)
             for read in batch.records:
                 record = await checker.checked(read)
                 if not record.topic and options.topic == "-":

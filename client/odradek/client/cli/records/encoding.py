@@ -156,7 +156,7 @@ class RecordEncoder:
 
     def _wanted(self, part: str, record: InputRecord) -> _Wanted:
         topic = self._options.topic
-        if topic == "-" or self._options.format != "json":  # as `PartitionChecker` decides
+        if topic == "-":
             topic = record.topic or topic
         if field := _json_field(record, part):
             is_plain_copy = field.is_copy and field.is_string and not field.schema_id

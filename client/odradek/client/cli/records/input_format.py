@@ -72,6 +72,8 @@ class InputFormat:
     def __init__(self, template: str) -> None:
         self._parts = split_template(template, LETTERS)
         letters = [letter for letter, _ in self._parts]
+        #: The placeholders that the template has.
+        self.letters = frozenset(filter(None, letters))
         sized: set[str] = set()
         if not any(letters):
             raise ValueError("a format for records needs at least one letter, such as %s")

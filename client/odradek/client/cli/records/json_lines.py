@@ -71,7 +71,9 @@ def _json_bytes(name: str, data: bytes | None) -> dict[str, str | None]:
         return {f"{name}_base64": b64encode(data).decode()}
 
 
-def read_json_lines(read: Read, encoded: Collection[str] = ()) -> Iterator[InputRecord]:
+def read_json_lines(
+    read: Read, encoded: Collection[str] = (), *, allows_keys: bool = True
+) -> Iterator[InputRecord]:
     """Yield a record for each JSON line that is not blank. Raises ValueError with the number of a malformed line.
 
     `encoded` has "key" and "value" if they are to be encoded with a schema."""
@@ -83,6 +85,8 @@ def read_json_lines(read: Read, encoded: Collection[str] = ()) -> Iterator[Input
             found, as_text = _parsed(text)
             json_fields = _take_json_fields(found, as_text, encoded) if encoded else None
             record = _record(found, line.number, json_fields)
+            if record.key is not None and not allows_keys:
+                raise ValueError("it has a key, but -k is the key of every record")
         except ValueError as error:
             raise ValueError(f"line {line.number} of the input: {reason(error)}") from None
         yield record
@@ -198,7 +202,7 @@ def _warn_of_seconds() -> None:
     """Warn, once in a process, of a copied timestamp that looks like seconds."""
     complain(
         "a timestamp_ms looks like seconds, but a line with an offset is copied as it is: the record is from 1970 or"
-        " 1971, and retention may delete it at once; remove the offset to have the time read as seconds"
+        " 1971; remove the offset to have the time read as seconds"
     )
 
 

@@ -54,9 +54,10 @@ class PartitionChecker:
         is_json = options.format == "json"
         if is_json:
             # Every JSON line has these fields, so the command's own arguments override them.
+            is_placed = options.partition is not None or options.partitioner is not None
             record = record._replace(
                 topic=record.topic if options.topic == "-" else None,
-                partition=record.partition if options.partition is None else None,
+                partition=None if is_placed else record.partition,
                 timestamp_ms=record.timestamp_ms if options.timestamp is None else None,
             )
         topic = record.topic or options.topic
@@ -108,8 +109,7 @@ class PartitionChecker:
 
     async def _grow(self, topic: str, count: int) -> None:
         async with open_admin(self._options) as admin:
-            with suppress(
-                AccessDeniedError
-            ):  # a producer may be allowed to create a topic, but not to change it
+            # A producer may be allowed to create a topic but not to change it, and a compacted topic cannot grow.
+            with suppress(AccessDeniedError, InvalidRequestError):
                 await admin.create_partitions(topic, count)
                 self._counts[topic] = count

@@ -1,6 +1,7 @@
 import pytest
 
 from odradek.client.cli import exits
+from odradek.proto.kafka.partitioner import partition_for
 from odradek.testing import BrokerThread
 
 
@@ -90,6 +91,26 @@ def test_a_topic_is_copied_as_json(odradek, tmp_path):
 
     odradek("produce", "p-json-copy", "-f", "json", "-p", "1", "-T", "5", str(tmp_path / "json"))
     assert _all(odradek, "p-json-copy", "%p %T;").count("1 5;") == 3
+
+
+def test_a_partitioner_places_the_keys_of_a_copy(odradek, tmp_path):
+    odradek("topic", "create", "p-wider", "-p", "6")
+    (tmp_path / "in").write_text("".join(f'{{"key":"{n}","value":"","partition":0}}\n' for n in range(9)))
+    command = ("produce", "p-wider", "-f", "json", str(tmp_path / "in"))
+    assert odradek(*command, "--partitioner", "murmur2").code == exits.OK
+    placed = sorted(_all(odradek, "p-wider", "%k=%p ").split())
+    assert placed == [f"{n}={partition_for(b'%d' % n, 6)}" for n in range(9)]
+    keyed = odradek(*command, "-k", "other")
+    assert keyed.code == exits.FAILED and "it has a key, but -k" in keyed.err
+
+
+@pytest.mark.parametrize(
+    "flags",
+    ["-f %t,%s;", "-f %k,%s; -k k", "-f %p,%s; -p 0", "-f %p,%s; --partitioner crc32", "-f %T,%s; -T -1h",
+     "--tombstone -k k -f json"],
+)  # fmt: skip
+def test_an_option_that_would_have_no_effect_is_refused(alone, flags):
+    assert alone("produce", "p-any", *flags.split()).code == exits.USAGE
 
 
 def test_a_csv_file_is_written_whole_or_not_at_all(odradek, tmp_path):
