@@ -1,7 +1,7 @@
 """Finds the existing records that a change of settings would delete, and lets the change pass only if that is meant.
 
-The counts are upper bounds, because retention deletes whole segments, compaction keeps the newest value of each key,
-and a queue may hold its messages back. What cannot be looked up counts as a loss."""
+The counts are upper bounds, because retention deletes whole segments, and compaction keeps the newest value of each
+key. What cannot be looked up counts as a loss."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from odradek.client.admin import Admin
+from odradek.client.admin.queue_listing import listed_queues
 from odradek.client.cli.arguments import retention
 from odradek.client.cli.arguments.resolving import offset_bounds
 from odradek.client.cli.arguments.retention import NODE_NAMES, is_on, limit
@@ -22,6 +23,7 @@ from odradek.client.errors import OdradekError
 from odradek.client.records import Position, TopicPartition
 
 Settings = Mapping[str, str]
+Offsets = Mapping[TopicPartition, int]
 
 #: The default time between two checks of retention. What expires until the next one counts as deleted.
 _CHECK_INTERVAL_MS: Final = 300_000
@@ -33,6 +35,8 @@ _STRICTEST: Final = {
     "retention.ms": "0",
     "unclean.leader.election.enable": "true",
 }
+#: With both, `retention.ms` deletes only what all queues of the topic have finished.
+_WAITS_FOR_QUEUES: Final = ("odradek.queue.enable", "odradek.queue.keep.unfinished")
 _DELETE_ON_DISABLE: Final = "remote.log.delete.on.disable"
 
 
@@ -83,7 +87,8 @@ async def _losses_of_topic(
     own = (await admin.get_topic(resource.name)).configs
     changes = [one for one in changes if one.operation != "delete" or one.name in own]
     defaults = await retention.of_node(admin) if any(one.operation == "delete" for one in changes) else {}
-    return await _losses(admin, resource.name, old, _changed(old, changes, defaults))
+    unfinished = await _first_unfinished(admin) if is_on(old, "odradek.queue.enable") else {}
+    return await _losses(admin, resource.name, old, _changed(old, changes, defaults), unfinished)
 
 
 async def _losses_of_nodes(
@@ -100,32 +105,45 @@ async def _losses_of_nodes(
     rows = [_row("hidden from this user", "unknown", "unknown")] if len(topics) < topic_count else []
     defaults = await retention.of_node(admin)
     defaults_there = await retention.of_node(admin, int(resource.name)) if resource.name else defaults
+    unfinished = await _first_unfinished(admin)
     for topic in topics:
         old = await retention.of_topic(admin, topic.name)
         # Some topics, such as those for dead letters, have defaults of their own.
         inherited = {name for name in _STRICTEST if name not in topic.configs and old[name] == defaults[name]}
         old |= {name: defaults_there[name] for name in inherited}
         new = _changed(old, [one for one in changes if one.name in inherited], _STRICTEST)
-        rows += await _losses(admin, topic.name, old, new)
+        rows += await _losses(admin, topic.name, old, new, unfinished)
     return rows
 
 
-async def _losses(admin: Admin, topic: str, old: Settings, new: Settings) -> list[dict[str, Any]]:
+async def _first_unfinished(admin: Admin) -> Offsets:
+    """Return the offset of each partition's oldest message that some queue has not finished."""
+    offsets: dict[TopicPartition, int] = {}
+    async for _, queue in listed_queues(admin):
+        for one in queue.partitions if queue else ():
+            tp = TopicPartition(one.topic, one.partition)
+            if one.start_offset >= 0:
+                offsets[tp] = min(one.start_offset, offsets.get(tp, one.start_offset))
+    return offsets
+
+
+async def _losses(
+    admin: Admin, topic: str, old: Settings, new: Settings, unfinished: Offsets
+) -> list[dict[str, Any]]:
     """Return a row for each way in which the new settings delete records of a topic that the old ones keep."""
     if old == new:
         return []
     counts: dict[str, int | str] = {}
-    if _lost(old, new, "odradek.queue.enable", "odradek.queue.keep.unfinished") or _is_lower(
-        old, new, "retention.ms"
-    ):
-        counts["retention.ms"] = await _older_than(admin, topic, limit(new, "retention.ms"))
+    if _lost(old, new, *_WAITS_FOR_QUEUES) or _is_lower(old, new, "retention.ms"):
+        held = unfinished if all(is_on(new, name) for name in _WAITS_FOR_QUEUES) else {}
+        counts["retention.ms"] = await _older_than(admin, topic, limit(new, "retention.ms"), held)
     if _lost(old, new, "odradek.queue.enable") or _is_lower(old, new, "retention.bytes"):
         counts["retention.bytes"] = await _larger_than(admin, topic, new)
     lag = "min.compaction.lag.ms"
     if "compact" in new["cleanup.policy"] and (
         "compact" not in old["cleanup.policy"] or int(new[lag]) < int(old[lag])
     ):
-        counts["compaction"] = await _older_than(admin, topic, int(new[lag]))
+        counts["compaction"] = await _older_than(admin, topic, int(new[lag]), {})
     if _lost(old, new, "remote.storage.enable"):
         counts["remote.storage.enable"] = sum((await _counts(admin, topic)).values())
     if _lost(new, old, "unclean.leader.election.enable"):
@@ -156,15 +174,17 @@ async def _counts(admin: Admin, topic: str) -> dict[TopicPartition, int]:
     return {tp: end[tp] - start[tp] for tp in start}
 
 
-async def _older_than(admin: Admin, topic: str, age_ms: float) -> int:
-    """Count the records at the start of each partition that have this age at the next check of retention."""
+async def _older_than(admin: Admin, topic: str, age_ms: float, held: Offsets) -> int:
+    """Count the records at the start of each partition that have this age at the next check of retention, and are
+    below the offsets in `held`."""
     cutoff_ms = time.time() * 1000 + _CHECK_INTERVAL_MS - age_ms
     if cutoff_ms <= 0:
         return 0
     partitions = await _partitions(admin, topic)
     start, end = await offset_bounds(admin, partitions)
     kept = await admin.list_offsets(dict.fromkeys(partitions, Position.at_time(int(cutoff_ms))))
-    return sum((end[tp] if kept[tp] < 0 else kept[tp]) - start[tp] for tp in partitions)
+    first_kept = {tp: min(end[tp] if kept[tp] < 0 else kept[tp], held.get(tp, end[tp])) for tp in partitions}
+    return sum(max(0, first_kept[tp] - start[tp]) for tp in partitions)
 
 
 async def _larger_than(admin: Admin, topic: str, settings: Settings) -> int:

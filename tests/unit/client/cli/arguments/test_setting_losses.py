@@ -55,6 +55,14 @@ def test_a_script_needs_yes_if_records_would_go(odradek, settings, change, cause
     assert odradek("config", "list", f"topic:{topic}").out != before
 
 
+def test_a_lower_retention_deletes_no_message_that_waits_in_a_queue(odradek):
+    odradek("queue", "create", "loss-waiting")
+    odradek("produce", "loss-waiting", "-k", "k", "--tombstone")
+    assert odradek("config", "set", "topic:loss-waiting", "retention.ms=1s").code == exits.OK
+    refused = odradek("config", "set", "topic:loss-waiting", "odradek.queue.keep.unfinished=false")
+    assert refused.code == exits.FAILED and "add --yes" in refused.err
+
+
 def test_a_default_of_the_nodes_concerns_the_topics_that_inherit_it(alone, monkeypatch):
     with BrokerThread(grpc=True) as broker:
         monkeypatch.setenv("ODRADEK_SERVER", broker.grpc_servers)
