@@ -77,6 +77,8 @@ def test_without_a_partition_a_list_says_so_and_a_purge_drops_nothing(page, node
     screenshot(page, "changes/purge-without-a-leader")
     page.goto("#/topics/single")
     expect(page.locator("main")).to_contain_text("Messages of partition 1 are missing")
+    expect(refusal_of(open_dialog(page, "Purge"), "single")).to_contain_text("nothing was deleted")
+    page.keyboard.press("Escape")
     nodes.start([3])
     expect(page.locator("tr.record")).to_have_count(2)
     expect(page.locator("main")).not_to_contain_text("are missing")

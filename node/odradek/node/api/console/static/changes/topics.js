@@ -1,6 +1,6 @@
 // Creates, empties and deletes topics.
 
-import { call, list } from "../lib/api.js";
+import { call, list, offsetsAt } from "../lib/api.js";
 import { command } from "../lib/command.js";
 import { plural } from "../lib/format.js";
 import { html, useState } from "../lib/preact.js";
@@ -73,8 +73,14 @@ export function PurgeTopic({ topic: described }) {
   const run = async () => {
     await requireSameTopic();
     const partitions = await list("TopicService/ListPartitions", "partitions", { topic });
-    await call("TopicService/DeleteRecords", {
-      before: partitions.map(({ partition }) => ({ topic, partition, offset: -1 })),
+    // Each leader deletes by itself, so all of them have to answer first.
+    const silent = (await offsetsAt(partitions, { edge: "EDGE_LATEST" })).indexOf(undefined);
+    if (silent >= 0)
+      throw new Error(`partition ${partitions[silent].partition} has no leader that answers, so nothing was deleted`);
+    const before = partitions.map(({ partition }) => ({ topic, partition, offset: -1 }));
+    await call("TopicService/DeleteRecords", { before }).catch((error) => {
+      if (error.code === "unavailable") error.advice = "The records of other partitions may be deleted.";
+      throw error;
     });
     return `The records of ${topic} are deleted.`;
   };
