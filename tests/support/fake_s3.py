@@ -50,6 +50,8 @@ class Request(BaseHTTPRequestHandler):
             after = self.query.get("continuation-token") or self.query.get("start-after", "")
             return self.page(after, "NextContinuationToken")
         if self.verb == "PUT":
+            if refused := self.check_condition():
+                return refused
             files[self.key] = self.body
             return 200, b"", {"ETag": self.server.etag(self.body)}
         if self.verb == "DELETE":
@@ -60,6 +62,17 @@ class Request(BaseHTTPRequestHandler):
         if "Range" in self.headers:
             return self.part_of(data)
         return 200, data, {"ETag": self.server.etag(data)}
+
+    def check_condition(self):
+        data = self.server.files.get(self.key)
+        etag = self.headers.get("If-Match")
+        if etag and data is None:
+            return refusal(404, "NoSuchKey")
+        if (etag and etag != self.server.etag(data)) or (
+            "If-None-Match" in self.headers and data is not None
+        ):
+            return refusal(412, "PreconditionFailed")
+        return None
 
     def page(self, after, token_tag):
         """A page of a listing. If more follows, the element `token_tag` has its last key."""

@@ -34,6 +34,9 @@ class Memory:
     def write(self, name, data):
         self.files[name] = self._count("write", name, data)
 
+    def write_in_order(self, name, data):
+        self.write(name, data)
+
     def delete(self, name):
         self._count("delete", name)
         self.files.pop(name, None)

@@ -22,6 +22,9 @@ class NoLocation:
     def write(self, name: str, data: bytes) -> None:
         raise OSError(errno.EROFS, "the location is not used", name)
 
+    def write_in_order(self, name: str, data: bytes) -> None:
+        self.write(name, data)
+
     def delete(self, name: str) -> None:
         self.write(name, b"")
 

@@ -5,6 +5,9 @@ if its ETag is the MD5 of the data or another request confirms it. HEAD is never
 
 Uploads carry a SHA-256 checksum, which Object Lock requires. The checksum is left out if the server rejects it, or with
 `AWS_REQUEST_CHECKSUM_CALCULATION=when_required`. The timeouts assume an upload speed of at least 1 Mbit/s.
+
+A write in order is conditional on the ETag that the file has, or on its absence. Servers without such writes ignore the
+condition, answer 400 or 501, or answer 412 although it holds. They get a plain upload.
 """
 
 from __future__ import annotations
@@ -16,12 +19,16 @@ from copy import copy
 from dataclasses import dataclass
 from functools import partial
 from hashlib import md5
-from typing import Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from odradek.common.object_store.s3_failures import S3Cause, S3FailureError
 from odradek.common.object_store.s3_listing import S3Listing
 from odradek.common.object_store.s3_retries import S3Call, S3Retries
 from odradek.common.object_store.s3_settings import S3Clients
+from odradek.common.object_store.store import ArchivedFileError
+
+if TYPE_CHECKING:
+    from obstore import PutMode
 
 T = TypeVar("T")
 
@@ -34,6 +41,9 @@ _NO_CHECKSUMS_S: Final = 3600.0
 _COMPARED_BYTES: Final = 64 * 1024
 """Up to this size a download is compared with its ETag, and so much of a doubtful upload is read back."""
 _DENIALS_MAX: Final = 4
+_CONFLICTS_MAX: Final = 4
+_OF_CONDITION: Final = (S3Cause.CONDITION_FAILED, S3Cause.NO_SUCH_KEY, S3Cause.BAD_REQUEST)
+"""Why a server may refuse a conditional upload, and take another."""
 _MARKUP: Final = re.compile(rb"(\xef\xbb\xbf)?\s{,100}<")
 
 
@@ -82,20 +92,24 @@ class Bucket:
 
     def write(self, name: str, data: bytes) -> None:
         with self._retries.call("write", name, self._check) as call:
-            refusals = []
-            for with_checksum in self._checksum_choices():
+            self._upload(name, data, "overwrite", call)
+
+    def write_in_order(self, name: str, data: bytes) -> None:
+        # The check runs between the look at the file and the upload, so the ETag is never that of a successor's write.
+        with self._retries.call("write", name, self._check) as call:
+            refused: PutMode = "overwrite"
+            for _ in range(_CONFLICTS_MAX):
+                condition = self._condition(name)
+                mode: PutMode = "overwrite" if condition == refused else condition
                 try:
-                    self._retries.repeat(call, partial(self._put, name, data, with_checksum))
+                    self._upload(name, data, mode, call)
                 except S3FailureError as failure:
-                    if failure.cause is not S3Cause.BAD_REQUEST:
+                    if mode == "overwrite" or failure.cause not in _OF_CONDITION:
                         raise
-                    refusals.append(failure)
-                    continue
-                if refusals:
-                    until_s = 0.0 if with_checksum else time.monotonic() + _NO_CHECKSUMS_S
-                    self._traits.no_checksums_until_s = until_s
-                return
-            raise refusals[0]
+                    refused = condition
+                else:
+                    return
+            raise S3FailureError(S3Cause.UNAVAILABLE, "the file keeps changing")
 
     def delete(self, name: str) -> None:
         with self._retries.call("delete", name, self._check) as call:
@@ -169,6 +183,36 @@ class Bucket:
         data = self._get(name, call, is_suspect=True)  # a proxy's page ignores the range too
         return _FilePart(data[position : position + size], len(data))
 
+    def _condition(self, name: str) -> PutMode:
+        """Return the mode of an upload that succeeds only while the file stays as it is."""
+        try:
+            return {"e_tag": self._read(name, partial(self._get_etag, name))}
+        except FileNotFoundError:
+            return "create"
+        except ArchivedFileError:  # it tells no ETag, and must be replaced
+            return "overwrite"
+
+    def _get_etag(self, name: str, call: S3Call) -> str:
+        if etag := self._clients.for_files(call.silence_s).get(name).meta["e_tag"]:
+            return etag
+        raise S3FailureError(S3Cause.UNAVAILABLE, "the server answers 200, but without an ETag")
+
+    def _upload(self, name: str, data: bytes, mode: PutMode, call: S3Call) -> None:
+        refusals = []
+        for with_checksum in self._checksum_choices():
+            try:
+                self._retries.repeat(call, partial(self._put, name, data, mode, with_checksum))
+            except S3FailureError as failure:
+                if failure.cause is not S3Cause.BAD_REQUEST:
+                    raise
+                refusals.append(failure)
+                continue
+            if refusals:
+                until_s = 0.0 if with_checksum else time.monotonic() + _NO_CHECKSUMS_S
+                self._traits.no_checksums_until_s = until_s
+            return
+        raise refusals[0]
+
     def _checksum_choices(self) -> tuple[bool, ...]:
         """Return whether to send the checksum, for a first upload and for those after a 400 or a 501.
 
@@ -179,12 +223,12 @@ class Bucket:
             return (False, True)
         return (True, True, False)
 
-    def _put(self, name: str, data: bytes, with_checksum: bool, call: S3Call) -> None:
+    def _put(self, name: str, data: bytes, mode: PutMode, with_checksum: bool, call: S3Call) -> None:
         if call.timeouts:
             self._traits.upload_bytes = _SLOW_UPLOAD_BYTES
         silence_s = call.upload_silence_s(round(len(data) / self._traits.upload_bytes))
         client = self._clients.for_files(silence_s, with_checksum=with_checksum)
-        etag = client.put(name, data, use_multipart=False)["e_tag"]
+        etag = client.put(name, data, mode=mode, use_multipart=False)["e_tag"]
         if not _is_md5_of(data, etag):
             self._confirm_upload(name, data, call)
 

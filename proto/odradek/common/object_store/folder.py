@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import errno
+import glob
 import os
 import stat
 import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO, Final, TypeVar
 
@@ -52,11 +54,27 @@ class Folder:
             return file.read(size)
 
     def write(self, name: str, data: bytes) -> None:
+        self._write(name, data, before_rename=lambda _: None)
+
+    def write_in_order(self, name: str, data: bytes) -> None:
+        self._write(name, data, before_rename=self._end_earlier_writes)
+
+    def _end_earlier_writes(self, temporary: Path) -> None:
+        """Delete the temporary files of earlier writes, so that a rename which was held up fails.
+
+        The check comes while this write's own file exists, so a later writer finds that in turn."""
+        self._check()
+        name = temporary.name.rsplit(".", 2)[0]
+        for other in temporary.parent.glob(f"{glob.escape(name)}.*.tmp"):
+            if other != temporary:
+                _when_free(partial(other.unlink, missing_ok=True))
+
+    def _write(self, name: str, data: bytes, before_rename: Callable[[Path], None]) -> None:
         self._check()
         path = self._path / name
         try:
             with _explained(path):
-                self._replace(name, data)
+                self._replace(name, data, before_rename)
         except FileNotFoundError:
             raise OSError(errno.EIO, "its folder is missing, or was changed meanwhile", str(path)) from None
         try:
@@ -64,7 +82,7 @@ class Folder:
         except OSError as error:  # the file is there, but may not last
             raise StoreUnavailableError(error.errno, error.strerror, str(path)) from None
 
-    def _replace(self, name: str, data: bytes) -> None:
+    def _replace(self, name: str, data: bytes, before_rename: Callable[[Path], None]) -> None:
         path = self._path / name
         temporaries = self._temporaries or path.parent
         _make_folder(temporaries)
@@ -77,6 +95,7 @@ class Folder:
                 _write_durably(file, data)
             if self._temporaries is not None:
                 _make_folder(path.parent)
+            before_rename(Path(temporary))
             _when_free(lambda: os.replace(temporary, path))
         except OSError as error:
             with suppress(OSError):

@@ -30,6 +30,7 @@ class S3Cause(Enum):
     """Any other 403, such as that of a quota or a proxy."""
     WRONG_KEYS = auto()
     BAD_REQUEST = auto()
+    CONDITION_FAILED = auto()
     BEYOND_THE_END = auto()
     RANGE_IGNORED = auto()
     OTHER = auto()
@@ -48,6 +49,7 @@ _BY_STATUS: Final = {
     403: S3Cause.FORBIDDEN,
     404: S3Cause.UNAVAILABLE,  # a proxy whose store is away
     408: S3Cause.UNAVAILABLE,
+    412: S3Cause.CONDITION_FAILED,
     416: S3Cause.BEYOND_THE_END,
     429: S3Cause.UNAVAILABLE,
     499: S3Cause.UNAVAILABLE,

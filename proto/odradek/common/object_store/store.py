@@ -42,6 +42,11 @@ class ObjectStore(Protocol):
     def write(self, name: str, data: bytes) -> None:
         """Make or replace a file. An attempt that had no answer may still arrive later, even if another succeeded."""
 
+    def write_in_order(self, name: str, data: bytes) -> None:
+        """Like `write`, but a late attempt cannot replace what a later call of this method has written.
+
+        In a bucket without conditional writes it is the same as `write`."""
+
     def delete(self, name: str) -> None: ...
     def sizes(self, folder: str) -> dict[str, int]:
         """List the size of each file below a folder, which need not exist.

@@ -10,7 +10,7 @@ from tests.support.memory_store import Memory
 from tests.unit.client.backup.service_site import DAY_S, HOUR_S, Site, now_s, refusing, run
 
 from odradek.client.backup.location.archive import Archive, BackupError, files_of
-from odradek.client.backup.location.catalog import CATALOG, Catalog, manifest_name
+from odradek.client.backup.location.catalog import CATALOG, manifest_name
 from odradek.client.backup.location.inventory import LATE_WRITE_S
 from odradek.client.backup.location.keeping import newest, thinned
 from odradek.common.object_store.store import StoreUnavailableError
@@ -159,10 +159,7 @@ def test_when_all_manifests_vanish_their_records_stay_for_a_week(site, outcome, 
 
 
 class LyingStore(Memory):
-    """Lies at random while `is_lying`. `before_delete` is told of each file that is deleted.
-
-    It spares one combination, which docs/operate/buckets.md names as a limit: if a late write has brought back a
-    catalog from before a backup, no listing lacks that backup."""
+    """Lies at random while `is_lying`. `before_delete` is told of each file that is deleted."""
 
     def __init__(self, rng):
         super().__init__()
@@ -171,7 +168,6 @@ class LyingStore(Memory):
         self.hidden = set()
         """The files that all listings lack for now."""
         self.late = []
-        self.uncatalogued = set()
         self.before_delete = None
         self.lists = {}
         """Each chunk list as it was sent, before it could rot or be deleted."""
@@ -183,10 +179,13 @@ class LyingStore(Memory):
         names = sorted(super().sizes(folder).keys() - self.hidden)
         if folder != "locks" and self._lies(0.1):
             names = self.rng.choice([[], names[:-1], names[: len(names) // 2], names[1:], names[::2]])
-        names += [name for name in self.uncatalogued & self.files.keys() if folder == "backups"]
         return {name: len(self.files[name]) for name in sorted(names)}
 
-    def write(self, name, data):
+    def write_in_order(self, name, data):
+        found = self.files.get(name)
+        self.write(name, data, condition=lambda: self.files.get(name) == found)
+
+    def write(self, name, data, condition=lambda: True):
         if name.endswith(".list"):
             self.lists[name] = data
         if name.startswith("locks") or not self._lies(0.08):
@@ -197,7 +196,7 @@ class LyingStore(Memory):
         if outcome in ("unanswered", "also late"):
             super().write(name, data)
         if outcome in ("late", "also late"):
-            self.late.append((now_s() + self.rng.uniform(0, 300), name, data))
+            self.late.append((now_s() + self.rng.uniform(0, 300), name, data, condition))
         if outcome != "also late":  # in which the first attempt comes after the one that has succeeded
             raise StoreUnavailableError(errno.EIO, "timed out")
         return None
@@ -210,15 +209,35 @@ class LyingStore(Memory):
         super().delete(name)
 
     def finish_late_writes(self):
-        for due_s, name, data in self.late:
-            if due_s <= now_s():
+        for due_s, name, data, condition in self.late:
+            if due_s <= now_s() and condition():
                 self.files[name] = data
-                if name == CATALOG:
-                    last = manifest_name(Catalog.decode(data).last_id)
-                    self.uncatalogued |= {
-                        one for one in self.files if one.startswith("backups") and one > last
-                    }
         self.late = [one for one in self.late if one[0] > now_s()]
+
+
+def test_a_late_catalog_and_short_listings_do_not_cost_another_commands_backup_its_records(monkeypatch):
+    async def scenario():
+        store = LyingStore(random.Random(0))
+        store.before_delete = lambda _: None
+        site = Site(monkeypatch, store)
+        (log,) = site.cluster.create("t")
+        await site.write_and_back_up(1)
+        store.rng.choice = lambda _: "late"
+        store._lies = lambda chance: chance == 0.08 and not store.late
+        await site.back_up()
+        assert [name for _, name, *_ in store.late] == [CATALOG]
+        log.append(b"only in the single backup")
+        await asyncio.sleep(LATE_WRITE_S)
+        single = await site.create()
+        store.finish_late_writes()
+        del store._lies
+        store.hidden = {manifest_name(single.backup_id)}
+        await asyncio.sleep(LATE_WRITE_S)
+        with suppress(BackupError):
+            await site.prune(newest(5))
+        assert await site.content(single) == site.cluster.content()
+
+    run(scenario)
 
 
 class History:

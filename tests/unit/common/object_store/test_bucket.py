@@ -321,3 +321,61 @@ def test_a_write_may_have_happened_if_its_second_check_fails(s3):
     s3.fault = in_turn(None, "drop", refusal(401, "Unauthorized"))
     with pytest.raises(StoreUnavailableError, match=r"Unauthorized.*may have taken effect"):
         store.checked(lambda: store.read("lock")).write("a", b"a")
+
+
+def is_conditional(request):
+    return request.verb == "PUT" and ("If-Match" in request.headers or "If-None-Match" in request.headers)
+
+
+@pytest.mark.parametrize("files", [{}, {"f/a": b"earlier"}])
+def test_a_write_in_order_that_arrives_late_is_refused(s3, files):
+    def hold_up(request):
+        if request.verb == "PUT" and not late:
+            late.append(request)
+            return "drop"
+        return None
+
+    late = []
+    s3.files |= files
+    s3.fault = hold_up
+    store = open_store(LOCATION)
+    store.write_in_order("f/a", b"first")
+    store.write_in_order("f/a", b"second")
+    assert late[0].answer()[0] == 412
+    assert s3.files == {"f/a": b"second"}
+
+
+@pytest.mark.parametrize("change", [ci({}), {"f/a": b"late"}])
+@pytest.mark.parametrize("fault", [None, ci(refusal(409, "ConditionalRequestConflict"))])
+def test_a_write_in_order_stays_conditional_if_the_file_changes_meanwhile(s3, change, fault):
+    def change_once(request):
+        if request.verb != "PUT":
+            return None
+        conditional.append(is_conditional(request))
+        if len(conditional) > 1:
+            return None
+        s3.files = dict(change)
+        return fault
+
+    conditional = []
+    s3.files["f/a"] = b"earlier"
+    s3.fault = change_once
+    open_store(LOCATION).write_in_order("f/a", b"new")
+    assert s3.files == {"f/a": b"new"}
+    assert len(conditional) > 1 and all(conditional)
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        refusal(501, "NotImplemented"),
+        ci(refusal(400, "InvalidArgument")),
+        ci(refusal(412, "PreconditionFailed")),
+    ],
+)
+def test_a_server_without_conditional_writes_gets_plain_ones(s3, answer):
+    s3.fault = lambda request: answer if is_conditional(request) else None
+    store = open_store(LOCATION)
+    for data in b"first", b"second":
+        store.write_in_order("f/a", data)
+        assert s3.files == {"f/a": data}

@@ -8,6 +8,7 @@ import pytest
 from tests.support.processes.minio import s3_server
 from tests.support.processes.seaweedfs import seaweedfs_server
 
+from odradek.common.object_store.bucket import Bucket
 from odradek.common.object_store.opening import open_store
 from odradek.common.object_store.store import WrongKeysError
 
@@ -103,3 +104,29 @@ def test_a_missing_bucket_is_no_missing_file(location):
         with pytest.raises(OSError, match="NoSuchBucket") as raised:
             call("f")
         assert raised.type is OSError
+
+
+@pytest.mark.parametrize("earlier", [None, b"earlier"])
+def test_a_write_in_order_that_was_held_up_does_not_replace_a_later_one(store, monkeypatch, earlier):
+    def overtake(real):
+        def held_up(*arguments):
+            if not overtaken:
+                overtaken.append(True)
+                store.write_in_order("f/a", b"later")
+            return real(*arguments)
+
+        return held_up
+
+    def check_lock():
+        if overtaken:
+            raise PermissionError("lost the lock")
+
+    overtaken = []
+    if earlier:
+        store.write_in_order("f/a", earlier)
+    monkeypatch.setattr(os, "replace", overtake(os.replace))
+    monkeypatch.setattr(Bucket, "_put", overtake(Bucket._put))
+    with pytest.raises(OSError, match=r"lost the lock|changed meanwhile"):
+        store.checked(check_lock).write_in_order("f/a", b"late")
+    assert store.read("f/a") == b"later"
+    assert store.sizes("f") == {"f/a": 5}

@@ -304,7 +304,9 @@ class Archive:
             indent=None if manifest.interval_ms else 1,
         ).encode()
         content = f"odradek-backup {version} {sha256(body).hexdigest()}\n".encode() + body
-        await self.write_file(manifest_name(backup_id), content)
+        # The empty manifest of a single backup must not arrive after the whole one. The service writes only once.
+        write = self.write_file if manifest.interval_ms else self.write_in_order
+        await write(manifest_name(backup_id), content)
         return len(content)
 
     async def delete(self, backup_id: str) -> None:
@@ -362,6 +364,9 @@ class Archive:
 
     async def write_file(self, name: str, data: bytes) -> None:
         await asyncio.to_thread(self.store.write, name, data)
+
+    async def write_in_order(self, name: str, data: bytes) -> None:
+        await asyncio.to_thread(self.store.write_in_order, name, data)
 
     async def delete_file(self, name: str) -> None:
         await asyncio.to_thread(self.store.delete, name)

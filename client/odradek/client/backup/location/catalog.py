@@ -6,6 +6,8 @@ Object stores and their proxies sometimes list too few files, so no deletion may
 lock writes the catalog *before* each manifest. So every backup of this release is in the catalog, and one that a
 listing lacks is looked up by its name. The catalog alone would not do: people delete manifests by hand, and releases
 before 0.6.0 write none. A restore needs no catalog, and the next backup replaces one that is lost.
+
+The catalog is written in order, as an older one that arrived late would lack the backups that were made meanwhile.
 """
 
 from __future__ import annotations

@@ -282,7 +282,7 @@ class Inventory:
     async def _write_catalog(self, archive: Archive, catalog: Catalog) -> None:
         damaged = frozenset(self.damaged & self.sizes.keys())  # the other kinds show without a checksum
         catalog = replace(catalog, backup_ids=frozenset(self.manifests), damaged=damaged)
-        await archive.write_file(CATALOG, catalog.encode())
+        await archive.write_in_order(CATALOG, catalog.encode())
         self._catalog = catalog
 
     def _add_backup(self, backup: Backup, manifest_bytes: int) -> None:
