@@ -33,6 +33,13 @@ def has_policy(snapshot: ClusterSnapshot, topic: TopicSnapshot, policy: str) -> 
     return policy in effective(snapshot, topic)["cleanup.policy"]
 
 
+def compacted_topics(snapshot: ClusterSnapshot) -> set[str]:
+    default = snapshot.topic_defaults.get("cleanup.policy", "")
+    # Most topics are ruled out without all their settings.
+    likely = (one for one in snapshot.topics if "compact" in one.configs.get("cleanup.policy", default))
+    return {one.name for one in likely if has_policy(snapshot, one, "compact")}
+
+
 def tiered_topics(snapshot: ClusterSnapshot) -> list[str]:
     return [one.name for one in snapshot.topics if is_tiered(one.configs)]
 

@@ -103,6 +103,7 @@ class Rewrite(ABC):
                 continue
             for header, batch in batches:
                 kept = yield from cleaner.clean(header, batch)
+                output.lacking_count += header.record_count
                 if kept is None:
                     output.skip(header)
                 else:

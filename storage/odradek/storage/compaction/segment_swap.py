@@ -52,6 +52,8 @@ class CleanedSegment:
         self._gap_start = self.end_offset = base_offset
         self._gap_epoch = -1
         self._synced_bytes = self._unwritten_bytes = 0
+        self.lacking_count = 0
+        """How many records of the old segments it lacks. The caller adds those that it reads."""
 
     def create(self) -> MaintenanceSteps:
         yield from self._local.drop_swap_mark()
@@ -63,6 +65,7 @@ class CleanedSegment:
         self._batches.append(batch)
         self._headers.append(header)
         self._unwritten_bytes += len(batch)
+        self.lacking_count -= header.record_count
         self._gap_start = self.end_offset = header.base_offset + header.last_offset_delta + 1
 
     def skip(self, header: BatchHeader) -> None:
@@ -121,6 +124,9 @@ class CleanedSegment:
             local.log_dir.fail(error)  # only recovery can complete a half-done swap
             raise
         local.cleaned, local.purge_point = cleaned, purge_point or local.purge_point
+        if self.lacking_count:
+            # The count of swaps starts again when the log is loaded, or moves to another directory.
+            local.removal_mark = b"%d %b" % (local.swaps, cleaned.encode())
         # Without the checkpoint, a load would take the removed transaction indexes for lost.
         local.write_file(CLEANER_CHECKPOINT, cleaned.encode(), durable=False)
         yield from self._sync(f"{local.path}/{CLEANER_CHECKPOINT}", names=True)

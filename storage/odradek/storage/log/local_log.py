@@ -91,6 +91,7 @@ class LocalLog:
         "path",
         "prerequisites",
         "purge_point",
+        "removal_mark",
         "room",
         "room_until_ms",
         "segments",
@@ -159,6 +160,8 @@ class LocalLog:
         """Whether compaction runs. A truncation resets this to stop it."""
         self.swaps = 0
         """The number of times that compaction has replaced segments since the log was loaded."""
+        self.removal_mark = found.cleaned.encode()
+        """Changes when compaction removes a record, so that a backup need not read the log again after other runs."""
         self.swap_mark: str | None = None
         """The path of the `.swap` file while compaction replaces segments: see `segment_swap`."""
         if found.unsynced:

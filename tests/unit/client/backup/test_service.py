@@ -158,21 +158,6 @@ def test_a_reader_finds_the_chunks_of_a_backup_that_was_thinned_out(site):
     run(scenario)
 
 
-@pytest.mark.ci
-def test_the_records_of_a_deleted_topic_leave_the_pack_that_they_share(site):
-    async def scenario():
-        site.cluster.create("idle")[0].append(bytes(1000))
-        site.cluster.create("deleted")[0].append(b"secret")
-        await site.back_up()
-        del site.cluster.topics["deleted"]
-        for _ in range(40):
-            await site.back_up(after_s=2 * HOUR_S)
-        assert not any(b"secret" in data for data in site.store.files.values())
-        assert await site.content() == site.cluster.content()
-
-    run(scenario)
-
-
 async def table_of(site):
     (data,) = (await site.content()).values()
     values = {one.key: one.value for at, _ in iter_headers(data) for one in iter_records(data, at)}
@@ -184,25 +169,6 @@ def filled_table(site):
     for key in range(100):
         log.append(b"first", key=b"%d" % key)
     return log
-
-
-@pytest.mark.ci
-def test_a_compacted_topic_is_copied_again_only_when_it_has_doubled(site):
-    async def scenario():
-        log = filled_table(site)
-        for number in range(60):
-            for key in range(5):
-                log.append(b"%05d" % number, key=b"%d" % key)
-            log.compact()
-            await site.back_up()
-        size_bytes = sum(map(len, log.batches.values()))
-        assert 4 * size_bytes < sum(one.manifest.added_bytes for one in site.backups) < 7 * size_bytes
-        assert all(
-            sum(chunk.size_bytes for chunk in one.manifest.chunks) < 2.2 * size_bytes for one in site.backups
-        )
-        assert list((await table_of(site)).values()).count(b"00059") == 5
-
-    run(scenario)
 
 
 @pytest.mark.parametrize("pause_s", [30, 2 * DAY_S])

@@ -57,6 +57,17 @@ def _files(storage):
 # what is kept
 
 
+def test_only_a_compaction_that_removes_a_record_changes_the_removal_mark(storage, log):
+    marks = []
+    for pairs in [(b"a", b"1"), (b"b", b"1")], [(b"c", b"1")], [(b"a", None)], [(b"c", b"2")]:
+        produce(log, pairs)
+        seal(storage, log)
+        compact(log)
+        marks.append(log.local.removal_mark)
+    assert log.local.swaps >= 4
+    assert marks[0] == marks[1] and len(set(marks)) == 3
+
+
 @pytest.mark.parametrize("codec", [0, *(pytest.param(codec, marks=pytest.mark.ci) for codec in (1, 2, 3)), 4])
 @pytest.mark.parametrize("time_type", ["CreateTime", "LogAppendTime"])
 def test_the_latest_record_of_each_key_stays_as_it_was(storage, codec, time_type):

@@ -12,9 +12,6 @@ snapshot lacks, so only the last pass skips those.
 Offsets, leader epochs and even single batches repeat after a node went back to a copy of its folders. So a partition
 inherits the last backup's chunks only if it was not compacted since, and its leader has their last batch, or their last
 `_COMPARED_BYTES` if it is another process. Otherwise it is read again, and unchanged records give the same chunks.
-
-A backup of the service also inherits a partition that was compacted since, as `_may_append` decides. The chunks then
-have values that the log has lost, together with the records that replace them.
 """
 
 from __future__ import annotations
@@ -24,7 +21,6 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from copy import deepcopy
 from dataclasses import dataclass, field
 from itertools import takewhile
 from typing import Final
@@ -42,16 +38,16 @@ from odradek.client.backup.location.identity import ClusterIdentity
 from odradek.client.backup.location.inventory import Inventory
 from odradek.client.backup.location.owner import check_owner
 from odradek.client.backup.location.promoted import refuse_if_replaced
+from odradek.client.backup.saving.erasing import Erasures
 from odradek.client.backup.saving.fetching import fetch, fetch_chunk
-from odradek.client.backup.saving.packing import ChunkWriter, checksum
+from odradek.client.backup.saving.packing import ChunkWriter, as_new_copy, checksum
 from odradek.client.backup.saving.trims import note_trims
 from odradek.client.backup.snapshots import queue_topics, topic_ids
 from odradek.client.errors import OdradekError, UnknownTopicError
 from odradek.client.filling.calls import Calls, Progress, for_each
 from odradek.client.filling.restore_id import RESTORE_ID, is_migrating
-from odradek.client.filling.settings import effective
 from odradek.client.text.wording import few
-from odradek.proto.kafka.record_batch import BatchHeader, compute_crc, iter_headers
+from odradek.proto.kafka.record_batch import compute_crc, iter_headers
 from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.proto.standby import is_standby
 from odradek.v1 import log_service_pb2 as log_pb
@@ -74,10 +70,6 @@ _COMPARED_BYTES: Final = 1024 * 1024
 _SMALL_CHUNKS_MAX: Final = 32
 """So many chunks at the end of a partition are fetched again as one if they fit, or each backup would add a file."""
 _EMPTY_FETCHES_MAX: Final = 20
-_APPENDED_MS_MAX: Final = 7 * 86_400_000
-"""After this time a compacted partition is copied again, so that the values of deleted keys leave the backups."""
-_COPY_MS_MIN: Final = 30_000
-"""How long a backup is assumed to take at least."""
 
 
 @dataclass(slots=True)
@@ -92,12 +84,8 @@ class _Copy:
     saved_log: PartitionSnapshot = field(default_factory=PartitionSnapshot)
     saved_chunks: list[BackupChunk] = field(default_factory=list)
     """What the last backup has."""
-    may_append: bool = False
-    """Whether the last backup's chunks will do even if the log was compacted since."""
     compaction_id: int = 0
     """That of the log when its first chunk was read."""
-    copied_bytes: int = 0
-    """The size of the chunks when they were read from the log's start; 0 if this backup does that."""
     read_end: int = -1
     """The offset up to which the last attempt has read, if it came to the snapshot's end."""
     is_inherited: bool = False
@@ -114,7 +102,7 @@ class _Copy:
         saved = self.saved_log
         # Release 0.3.0 tells no ids, and its backups may have mixed two histories.
         is_known = bool(saved.leader_run_id and log.leader_run_id)
-        self.is_inherited = is_known and (saved.compaction_id == log.compaction_id or self.may_append)
+        self.is_inherited = is_known and saved.compaction_id == log.compaction_id
         self.chunks = list(self.saved_chunks) if self.is_inherited else []
         self.compaction_id = saved.compaction_id
         self.log = log
@@ -142,9 +130,13 @@ async def create_backup(
     backup_id = inventory.begin_backup()
     await archive.write(backup_id, BackupManifest())
     writer = ChunkWriter(archive, inventory, backup_id, packs=False)
-    manifest = await copy_cluster(
-        calls, writer, inventory, snapshot, is_full=is_full, progress=progress, warn=warn
-    )
+    try:
+        manifest = await copy_cluster(
+            calls, writer, inventory, snapshot, is_full=is_full, progress=progress, warn=warn
+        )
+    except BackupError:
+        await inventory.update_catalog(archive)  # so that the next backup does without a damaged file
+        raise
     await inventory.list_records(archive)
     await inventory.look_up_files(archive, manifest)
     await refuse_if_replaced(archive, snapshot)
@@ -195,9 +187,7 @@ async def copy_cluster(
     for source in inventory.sources:  # a topic that was offline continues from the last backup that has it
         copier.continue_from(source.manifest, wanted, snapshot)
         wanted -= topic_ids(source.manifest.snapshot.topics)
-    manifest = await _copy_all(calls, copier, snapshot, warn)
-    await note_trims(writer.archive, inventory, manifest)
-    return manifest
+    return await _copy_all(calls, copier, snapshot, warn)
 
 
 async def _copy_all(
@@ -262,41 +252,11 @@ async def _usable(
     return snapshot
 
 
-def _may_append(
-    saved: ClusterSnapshot, old: TopicSnapshot, now: ClusterSnapshot, topic: TopicSnapshot
-) -> bool:
-    """Whether a compacted topic still has each tombstone and marker that was written since the snapshot `saved`."""
-    both = [effective(saved, old), effective(now, topic)]
-    kept_ms = min(int(settings["delete.retention.ms"]) for settings in both)
-    is_compacted = all("compact" in settings["cleanup.policy"] for settings in both)
-    return is_compacted and 0 <= now.time_ms - saved.time_ms < kept_ms / 2 - _COPY_MS_MIN
-
-
-def _is_worth_copying(chunks: list[BackupChunk], copied_bytes: int, now_ms: int) -> bool:
-    """Whether to read a compacted partition from its start. That costs about as much as was appended since."""
-    has_doubled = sum(one.size_bytes for one in chunks) > 2 * copied_bytes
-    return has_doubled or now_ms - chunks[-1].copy_time_ms > _APPENDED_MS_MAX
-
-
-def _is_cleaned(header: BatchHeader, offset: int) -> bool:
-    """Whether compaction has removed or changed the batch at `offset`, if a Fetch from there begins with `header`."""
-    has_gaps = header.record_count <= header.last_offset_delta
-    return header.base_offset > offset or has_gaps or header.has_delete_horizon
-
-
 def _without_small_end(chunks: list[BackupChunk]) -> list[BackupChunk]:
     small = chunks[-_SMALL_CHUNKS_MAX:]
     if len(small) == _SMALL_CHUNKS_MAX and sum(one.size_bytes for one in small) < CHUNK_BYTES:
         return chunks[:-_SMALL_CHUNKS_MAX]
     return chunks
-
-
-def _as_new_copy(chunk: BackupChunk, time_ms: int) -> BackupChunk:
-    """Return the entry of a stored chunk for a copy that may differ from the one which it was part of."""
-    entry = deepcopy(chunk)
-    entry.copy_time_ms = time_ms
-    entry.chunk_list = ""
-    return entry
 
 
 class _Copier:
@@ -321,13 +281,6 @@ class _Copier:
     def continue_from(self, manifest: BackupManifest, wanted: set[bytes], now: ClusterSnapshot) -> None:
         """Note the chunks that an earlier backup has of the `wanted` topics, as far as they are stored."""
         old = {topic.name: topic for topic in manifest.snapshot.topics if topic.topic_id in wanted}
-        appendable = {
-            topic.name
-            for topic in now.topics
-            if self._writer.packs
-            and topic.name in old
-            and _may_append(manifest.snapshot, old[topic.name], now, topic)
-        }
         found = defaultdict(list)
         for chunk in manifest.chunks:
             if chunk.topic in old:
@@ -336,14 +289,10 @@ class _Copier:
             usable = chunks if self._writer.packs else _without_small_end(chunks)
             saved = list(takewhile(self._is_stored, usable))
             if len(saved) < len(chunks) or not self._has_history(chunks):
-                saved = [_as_new_copy(one, now.time_ms) for one in saved]
-            copied_bytes = manifest.copied_bytes.get(f"{name}/{index}", 0)
-            is_worth_it = len(saved) < len(chunks) or _is_worth_copying(chunks, copied_bytes, now.time_ms)
+                saved = [as_new_copy(one, now.time_ms) for one in saved]
             self._copies[old[name].topic_id, index] = _Copy(
                 saved_log=old[name].partitions[index],
                 saved_chunks=saved,
-                may_append=name in appendable and not is_worth_it,
-                copied_bytes=copied_bytes,
                 boundaries={one.end_offset: one for one in usable},
             )
 
@@ -363,6 +312,7 @@ class _Copier:
         """Make one pass. Returns the ids of the topics in which records of the snapshot may be missing."""
         work, disturbed, queues = [], set(), queue_topics(snapshot)
         self._time_ms = snapshot.time_ms
+        self._writer.learn_policies(snapshot)
         for topic in snapshot.topics:
             for index, partition in enumerate(topic.partitions):
                 copy, end = self._copies[topic.topic_id, index], partition.high_watermark
@@ -491,8 +441,7 @@ class _Copier:
     async def _is_continued(self, copy: _Copy) -> bool:
         """Whether the leader's log has the end of the inherited chunks."""
         if copy.log.leader_run_id == copy.saved_log.leader_run_id:
-            is_compacted = copy.log.compaction_id != copy.saved_log.compaction_id
-            return await self._has_last_batch(copy.chunks[-1], is_compacted=is_compacted)
+            return await self._has_last_batch(copy.chunks[-1])
         compared = 0
         for chunk in reversed(self._settled.unfolded(copy.chunks)):
             if await fetch_chunk(self._calls, chunk) is None:
@@ -501,15 +450,13 @@ class _Copier:
                 break
         return True
 
-    async def _has_last_batch(self, chunk: BackupChunk, *, is_compacted: bool) -> bool:
+    async def _has_last_batch(self, chunk: BackupChunk) -> bool:
         """Whether the leader has the chunk's last batch. A VM goes back to a snapshot with its processes."""
         fetched = await fetch(
             self._calls, chunk.topic, chunk.partition, chunk.end_offset - 1, None, waits=True, max_bytes=1
         )
         saved = chunk.end_offset - 1, chunk.leader_epoch, chunk.last_batch_crc
         headers = [one for _, one in iter_headers(fetched.record_batches if fetched else b"")]
-        if is_compacted and headers and _is_cleaned(headers[0], chunk.end_offset - 1):
-            return True
         return any((one.last_offset, one.partition_leader_epoch, one.crc) == saved for one in headers)
 
     async def _store(self, copy: _Copy, chunk: BackupChunk, data: bytearray) -> None:
@@ -522,8 +469,7 @@ class _Copier:
         chunk.sha256 = await checksum(content)
         if not copy.chunks:
             copy.compaction_id = copy.log.compaction_id
-            copy.copied_bytes = 0
-        entry = _as_new_copy(chunk, copy.chunks[-1].copy_time_ms if copy.chunks else self._time_ms)
+        entry = as_new_copy(chunk, copy.chunks[-1].copy_time_ms if copy.chunks else self._time_ms)
         saved = copy.boundaries.get(chunk.end_offset)
         if saved and saved.sha256 == chunk.sha256 and self._is_stored(saved):
             entry.pack = saved.pack
@@ -538,22 +484,21 @@ class _Copier:
 
     async def finish(self, snapshot: ClusterSnapshot, whole: set[bytes]) -> BackupManifest:
         """Write what is left, and return the manifest of a snapshot that is copied, with only the `whole` topics."""
+        await self._writer.flush()
         manifest = BackupManifest(snapshot=snapshot, added_bytes=self._added_bytes)
         del manifest.snapshot.topics[:]
         manifest.snapshot.topics.extend(one for one in snapshot.topics if one.topic_id in whole)
-        partitions = []
+        partitions = {}
         for topic in manifest.snapshot.topics:
-            is_compacted = "compact" in effective(snapshot, topic)["cleanup.policy"]
             for index, partition in enumerate(topic.partitions):
                 copy = self._copies[topic.topic_id, index]
-                partitions.append(copy.chunks)
+                partitions[topic.name, index] = copy.chunks
                 partition.compaction_id = copy.compaction_id if copy.chunks else copy.log.compaction_id
-                if is_compacted:
-                    size_bytes = copy.copied_bytes or sum(one.size_bytes for one in copy.chunks)
-                    manifest.copied_bytes[f"{topic.name}/{index}"] = size_bytes
+        await note_trims(self._writer.archive, self._inventory, manifest, partitions)
+        await Erasures(self._inventory, manifest).apply(self._writer, partitions)
         if self._writer.packs:
-            await self._writer.tidy(partitions, self._added_bytes)
-        for chunks in partitions:
+            await self._writer.tidy(list(partitions.values()), self._added_bytes)
+        for chunks in partitions.values():
             manifest.chunks.extend(chunks)
         manifest.chunk_lists.extend(sorted(self._settled.lists_of(manifest.chunks)))
         return manifest

@@ -1,6 +1,6 @@
 """Writes the chunks of a backup, and keeps a series of frequent backups from piling up files and manifest entries.
 
-* A backup's small chunks share a *pack*.
+* A backup's small chunks share a *pack*. A compacted topic has packs of its own, for the sake of `erasing`.
 * Small chunks of a partition are merged with others of about their size, until the result is large. So a partition has
   about twenty small chunks, and a byte is written a few times. The newest stay as they are, for a standby to read.
 * A pack loses its last chunks to a new one when little of it is needed, or a day after it was written.
@@ -12,8 +12,8 @@ Merges read from the archive and not from the cluster, where compaction may have
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator, Sequence
 from copy import deepcopy
 from datetime import timedelta
 from hashlib import sha256
@@ -29,9 +29,11 @@ from odradek.client.backup.location.archive import (
     time_of,
 )
 from odradek.client.backup.location.inventory import Inventory
+from odradek.client.backup.snapshots import compacted_topics
 from odradek.client.filling.calls import for_each
 from odradek.common.object_store.store import WrongKeysError
-from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest
+from odradek.proto.kafka.record_batch import iter_headers
+from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest, ClusterSnapshot
 
 LARGE_BYTES: Final = 2 * 1024 * 1024
 """A chunk of this size is neither packed nor merged."""
@@ -53,10 +55,15 @@ class ChunkWriter:
         self._inventory = inventory
         self._backup_id = backup_id
         self.packs = packs
-        self._waiting: list[tuple[BackupChunk, bytes]] = []
+        self._compacted: set[str] = set()
+        self._waiting: defaultdict[str, list[tuple[BackupChunk, bytes]]] = defaultdict(list)
+        """The chunks of each next pack, by their topic if that is compacted."""
         self._waiting_bytes = 0
         self.written: set[str] = set()
         """The names of the new files."""
+
+    def learn_policies(self, snapshot: ClusterSnapshot) -> None:
+        self._compacted |= compacted_topics(snapshot)
 
     async def write(self, chunk: BackupChunk, data: bytes, *, may_pack: bool = True) -> None:
         if not (self.packs and may_pack and len(data) < LARGE_BYTES):
@@ -64,16 +71,19 @@ class ChunkWriter:
             return
         while self._waiting_bytes + len(data) > FILE_BYTES:
             await self.flush()
-        self._waiting.append((chunk, data))
+        self._waiting[chunk.topic if chunk.topic in self._compacted else ""].append((chunk, data))
         self._waiting_bytes += len(data)
 
     async def flush(self) -> None:
-        chunks = [chunk for chunk, _ in self._waiting]
-        content = b"".join(data for _, data in self._waiting)
-        self._waiting = []
+        packs = list(self._waiting.values())
+        self._waiting.clear()
         self._waiting_bytes = 0
-        if not chunks:
-            return
+        if packs:
+            await for_each(packs, self._write_pack)
+
+    async def _write_pack(self, waiting: list[tuple[BackupChunk, bytes]]) -> None:
+        chunks = [chunk for chunk, _ in waiting]
+        content = b"".join(data for _, data in waiting)
         pack = f"{self._backup_id}-{(await checksum(content))[:16]}"
         position = 0
         for chunk in chunks:
@@ -87,11 +97,10 @@ class ChunkWriter:
         """Merge, repack and list the chunks of all partitions, in place. Raises BackupError if one is unreadable.
 
         Partitions with equal traffic are due at once, so a budget spreads their merges over several backups."""
-        await self.flush()  # the new chunks will be merged long before the rewritten ones
         budget = 2 * FILE_BYTES + 2 * added_bytes
         for chunks in sorted(partitions, key=_small_count, reverse=True):
             while budget > 0 and (due := due_merge(chunks)):
-                merged = await self._rewrite(chunks[due], may_pack=not _is_settled(chunks[due.stop]))
+                merged = await self.rewrite(chunks[due], may_pack=not _is_settled(chunks[due.stop]))
                 chunks[due] = [merged]
                 budget -= merged.size_bytes
         await self.flush()
@@ -99,16 +108,14 @@ class ChunkWriter:
         for chunks in partitions:
             for at, chunk in enumerate(chunks):
                 if chunk.pack in sparse and budget > 0:
-                    chunks[at] = await self._rewrite([chunk], may_pack=True)
+                    chunks[at] = await self.rewrite([chunk], may_pack=True)
                     budget -= chunk.size_bytes
         await self.flush()
         await self._list([chunk for chunks in partitions for chunk in _unlisted(chunks)])
 
     def _sparse_packs(self, partitions: Sequence[list[BackupChunk]]) -> set[str]:
         packed = [chunk for chunks in partitions for chunk in chunks if chunk.pack]
-        needed: Counter[str] = Counter()
-        for chunk in packed:
-            needed[chunk.pack] += chunk.size_bytes
+        needed = needed_bytes(packed)
         old = time_of(self._backup_id) - _PACK_AGE
         return {
             pack
@@ -116,8 +123,10 @@ class ChunkWriter:
             if needed[pack] * (1 if time_of(backup_of_pack(pack)) < old else _GROWTH_MIN) < size_bytes
         }
 
-    async def _rewrite(self, chunks: list[BackupChunk], *, may_pack: bool) -> BackupChunk:
-        """Store neighbouring chunks as a new one."""
+    async def rewrite(
+        self, chunks: list[BackupChunk], *, may_pack: bool, start_offset: int = 0
+    ) -> BackupChunk:
+        """Store neighbouring chunks as a new one, without the batches below `start_offset`. Raises BackupError."""
         parts = [b""] * len(chunks)
 
         async def read(at: int) -> None:
@@ -135,7 +144,9 @@ class ChunkWriter:
         merged = deepcopy(chunks[-1])
         for name in ("pack", "pack_position", "pack_size_bytes"):
             merged.ClearField(name)
-        merged.first_offset = chunks[0].first_offset
+        merged.first_offset = max(chunks[0].first_offset, start_offset)
+        if start_offset:
+            data = data[next(at for at, header in iter_headers(data) if header.last_offset >= start_offset) :]
         merged.size_bytes = len(data)
         merged.sha256 = await checksum(data)
         await self.write(merged, data, may_pack=may_pack)
@@ -154,6 +165,22 @@ class ChunkWriter:
         await self.archive.write_file(name, data)
         self._inventory.add_file(name, len(data))
         self.written.add(name)
+
+
+def needed_bytes(packed: Iterable[BackupChunk]) -> Counter[str]:
+    """Return how many bytes of each pack these chunks take."""
+    needed: Counter[str] = Counter()
+    for chunk in packed:
+        needed[chunk.pack] += chunk.size_bytes
+    return needed
+
+
+def as_new_copy(chunk: BackupChunk, time_ms: int) -> BackupChunk:
+    """Return the entry of a stored chunk for a copy that may differ from the one which it was part of."""
+    entry = deepcopy(chunk)
+    entry.copy_time_ms = time_ms
+    entry.chunk_list = ""
+    return entry
 
 
 async def checksum(data: bytes) -> str:

@@ -11,7 +11,9 @@ which after the first few times counts once an hour.
 from __future__ import annotations
 
 from collections import defaultdict
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from itertools import chain
 from typing import Final
 
 from odradek.client.backup.location.archive import CHUNKS_AT_ONCE, Archive, BackupError
@@ -45,11 +47,16 @@ class _SavedTopic:
         return effective(self.manifest.snapshot, self.topic)
 
 
-async def note_trims(archive: Archive, inventory: Inventory, manifest: BackupManifest) -> None:
-    """Fill a new manifest's `trim_times_ms`, from the earlier backups that it continues."""
+async def note_trims(
+    archive: Archive,
+    inventory: Inventory,
+    manifest: BackupManifest,
+    partitions: Mapping[tuple[str, int], list[BackupChunk]],
+) -> None:
+    """Fill the `trim_times_ms` of a new manifest with these chunks, from the earlier backups that it continues."""
     earlier: dict[bytes, _SavedTopic] = {}
     for source in inventory.sources:
-        earlier = _saved_topics(source.manifest, inventory.settled) | earlier
+        earlier = _saved_topics(source.manifest, source.manifest.chunks, inventory.settled) | earlier
     snapshot = manifest.snapshot
     queues = queue_topics(snapshot)
 
@@ -69,14 +76,25 @@ async def note_trims(archive: Archive, inventory: Inventory, manifest: BackupMan
         if count:
             manifest.trim_counts[name] = count
 
-    await for_each(_saved_topics(manifest, inventory.settled).values(), compare, CHUNKS_AT_ONCE)
+    chunks = chain.from_iterable(partitions.values())
+    await for_each(_saved_topics(manifest, chunks, inventory.settled).values(), compare, CHUNKS_AT_ONCE)
 
 
-def _saved_topics(manifest: BackupManifest, settled: SettledChunks) -> dict[bytes, _SavedTopic]:
+def is_just_trimmed(manifest: BackupManifest, name: str) -> bool:
+    """Whether this backup has noted a trim of a topic, or a recent one has noted a trim that is no routine.
+
+    A lowered limit deletes the records only some backups after it was noted."""
+    is_noted_here = manifest.trim_times_ms.get(name, 0) >= manifest.snapshot.time_ms
+    return is_noted_here or 0 < manifest.trim_counts.get(name, 0) < _SINGLE_TRIMS_MAX
+
+
+def _saved_topics(
+    manifest: BackupManifest, chunks: Iterable[BackupChunk], settled: SettledChunks
+) -> dict[bytes, _SavedTopic]:
     topics = {
         one.name: _SavedTopic(manifest, one, defaultdict(list), settled) for one in manifest.snapshot.topics
     }
-    for chunk in manifest.chunks:
+    for chunk in chunks:
         topics[chunk.topic].entries[chunk.partition].append(chunk)
     return {one.topic.topic_id: one for one in topics.values()}
 

@@ -170,9 +170,7 @@ def _list_offset(
         local = partition.log.local
         found.leader_run_id = _digest(node.incarnation_id)  # which is a secret of the nodes
         if local and (partition.log.config.is_compacted or local.cleaned.compacted_end):
-            # The count of swaps starts again when a log moves to another directory.
-            progress = b"%d %b" % (local.swaps, local.cleaned.encode())
-            found.compaction_id = _digest(node.incarnation_id + progress)
+            found.compaction_id = _digest(node.incarnation_id + local.removal_mark)
     return found
 
 
