@@ -284,7 +284,9 @@ class Sites:
     async def promote(self, backup_id=None, *, with_location=True, consent=refuse_losses):
         """Return the id of the promotion's backup."""
         location = Archive(self.store) if with_location else None
-        options = PromoteOptions(mode=PromotionMode.REAL, backup_id=backup_id, replicas=None)
+        options = PromoteOptions(
+            mode=PromotionMode.REAL, backup_id=backup_id, replicas=None, drops_expired=True
+        )
         job = Promote(self._calls(self.standby), location, options, self.told.append, consent)
         state = await job.look()
         done = await job.finished(state) or await job.run(await job.check(state), state)

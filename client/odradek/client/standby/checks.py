@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from odradek.client.backup.location.archive import Backup, BackupError
+from odradek.client.backup.restoring.access import is_guarded
 from odradek.client.backup.snapshots import has_topics, is_continued
 from odradek.client.filling.batches import PRODUCER_IDS
 from odradek.client.filling.calls import Calls
@@ -39,10 +40,7 @@ async def check_standby(calls: Calls, state: StandbyState, backup: Backup) -> No
     nodes = [one for one in (await calls.send(ListNodesRequest())).nodes if one.reachable]
     if any(one.version in _EARLIER_RELEASES for one in nodes):
         raise StandbyError("a standby needs release 0.5.0 or later on all its nodes")
-    denies_by_default = ALLOW_EVERYONE in source.node_settings and not is_true(
-        source.node_settings, ALLOW_EVERYONE
-    )
-    if source.has_authorizer and (source.acls or denies_by_default):
+    if is_guarded(source):
         brokers = [one.node_id for one in nodes if one.is_broker]
         await _check_access(calls, state.snapshot, brokers)
 

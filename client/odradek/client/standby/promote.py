@@ -11,7 +11,7 @@ Without the location, the backup is the staged one, and step 1 is left to a late
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Mapping
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, replace
 from enum import Enum, auto
@@ -21,15 +21,16 @@ from odradek.client.backup.location.archive import Archive, Backup
 from odradek.client.backup.location.holds import Hold, held
 from odradek.client.backup.location.promoted import FILE, note_promotion
 from odradek.client.backup.restoring.damage import BackupDamage
+from odradek.client.backup.restoring.expiry import TopicExpiry
 from odradek.client.backup.restoring.restore import Restore, RestoreOptions, prepare_promotion
-from odradek.client.backup.snapshots import has_policy, topic_ids
+from odradek.client.backup.snapshots import topic_ids
 from odradek.client.backup.watch import end_watch
 from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import Calls, Progress
-from odradek.client.filling.settings import effective
 from odradek.client.standby.catch_up import StandbyCatchUp, fence_follower, reached_backup
 from odradek.client.standby.checks import check_standby, make_standby
 from odradek.client.standby.choice import LocationChoice, MissingBackupError, staged_backup, why_away
+from odradek.client.standby.expiry import ExpirySearch
 from odradek.client.standby.staging import StagedArchive
 from odradek.client.standby.staging_log import delete_staging
 from odradek.client.standby.state import (
@@ -39,10 +40,8 @@ from odradek.client.standby.state import (
     StandbyState,
     backup_note,
 )
-from odradek.client.text.wording import few
 from odradek.proto.progress_notes import Task
 from odradek.proto.standby import StandbyNote
-from odradek.v1.backup_service_pb2 import ClusterSnapshot
 
 
 class PromotionMode(Enum):
@@ -61,6 +60,10 @@ class PromoteOptions:
     mode: PromotionMode
     backup_id: str | None
     replicas: int | None
+    keeps_expired: bool = False
+    """Whether to lift the limits of retention that would delete unread records at once."""
+    drops_expired: bool = False
+    """Whether the unread records that are not kept may expire."""
 
 
 class LocationAwayError(StandbyError):
@@ -98,6 +101,9 @@ class Promote:
         """What all notes of this attempt have in common."""
         self.damage: BackupDamage | None = None
         """The last that `consent` has accepted."""
+        self._expiries: Mapping[str, TopicExpiry] = {}
+        self.commands_to_expire: list[str] = []
+        """After `run`, the commands that undo `keeps_expired`."""
 
     async def look(self) -> StandbyState:
         return StandbyState.of(await self._calls.snapshot())
@@ -164,14 +170,30 @@ class Promote:
             backup = await staged_backup(self._calls, state, self._options.backup_id)
         await check_standby(self._calls, state, backup)
         job = await self._restore(backup, state)
-        for note in (*job.notes, *_retention_warnings(backup.manifest.snapshot, state.snapshot.time_ms)):
+        for note in job.notes:
             self._tell(note)
+        if self._options.mode is not PromotionMode.DRY_RUN:  # which counts the records in `read_all`
+            await self._search_expiring(job, state)
         # Rather than lose records, the operator may let the first site's backups and the follower go on.
         if self._archive is None:
             await self._settle_expected(backup)
         elif _needs_records(state, backup):
             await self._settle_beside_follower(backup, state)
         return backup
+
+    async def _search_expiring(self, job: Restore, state: StandbyState) -> None:
+        if self._options.drops_expired and not self._options.keeps_expired:
+            return
+        archive = StagedArchive(self._archive)
+        if state.following:
+            await archive.load(self._calls, state)
+        self._expiries = job.new_expiries()
+        await ExpirySearch(self._calls, archive, job.plan, state).run(self._expiries)
+        job.note_expiries(self._expiries)
+        self._settle_expiry(job)
+
+    def _settle_expiry(self, job: Restore) -> None:
+        job.settle_expiry(self._tell, keeps=self._options.keeps_expired, drops=self._options.drops_expired)
 
     async def _refuse_if_away(self, archive: Archive, state: StandbyState) -> None:
         """A standby that needs the location waits for it, however slow it is."""
@@ -200,10 +222,11 @@ class Promote:
         except StandbyError:
             return None
 
-    async def read_all(self, backup: Backup, state: StandbyState, progress: Progress) -> list[str]:
-        """Verify all chunks, and return warnings of the records that would expire right after the promotion."""
+    async def read_all(self, backup: Backup, state: StandbyState, progress: Progress) -> None:
+        """Verify all chunks, and count the records that would expire right after the promotion."""
         if self._archive is None:
-            return ["without the location, the records that would expire are not counted"]
+            await self._search_expiring(await self._restore(backup, state), state)
+            return
         damage = BackupDamage(self._archive, backup)
         job = await self._restore(backup, state, damage)
         await job.read(None, progress)
@@ -212,7 +235,7 @@ class Promote:
             await self._settle_expected(backup)
         else:
             self._settle(damage)
-        return job.expiry_warnings()
+        self._settle_expiry(job)
 
     async def _settle_expected(self, backup: Backup) -> None:
         state = await self.look()
@@ -348,7 +371,11 @@ class Promote:
             await self._promotion_of(backup).write(self._calls, StandbyNote.OPENING)
         await catch_up.apply()
         job.brings_commits = not self.kind.has_losses  # no commit says which topics it is about
+        if self._options.keeps_expired:
+            job.note_expiries(self._expiries)
+            job.keep_expired()
         await job.finish_promotion({one.name: catch_up.restore_id(one) for one in job.plan.topics})
+        self.commands_to_expire = job.commands_to_expire()
 
     def _promotion_of(self, backup: Backup) -> Promotion:
         return replace(self.kind, backup_id=backup.backup_id, time_ms=backup.manifest.snapshot.time_ms)
@@ -387,22 +414,3 @@ def _needs_records(state: StandbyState, backup: Backup) -> bool:
     if following is None or state.step is not StandbyNote.FOLLOWING or state.is_staging_offline:
         return False
     return (following.is_filled or bool(following.backup_id)) and following.backup_id != backup.backup_id
-
-
-def _retention_warnings(source: ClusterSnapshot, now_ms: int) -> Iterator[str]:
-    """Name the topics whose newest records have spent half their time since the backup. It reads no records."""
-    names = []
-    for topic in source.topics:
-        retention_ms = int(effective(source, topic)["retention.ms"])
-        has_records = any(one.log_start_offset < one.high_watermark for one in topic.partitions)
-        if (
-            has_records
-            and has_policy(source, topic, "delete")
-            and 0 <= retention_ms < 2 * (now_ms - source.time_ms)
-        ):
-            names.append(topic.name)
-    if names:
-        yield (
-            f"the backup is so old that retention may delete unread records of {few(names)} after the promotion:"
-            " `odradek backup restore --keep-expired` can bring them back"
-        )

@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from odradek.client.backup.location.archive import BackupError
+from odradek.client.backup.restoring.expiry import ends_soon
 from odradek.client.filling.calls import Calls
 from odradek.client.text.wording import counted, few
 from odradek.proto.aws.names import (
@@ -92,6 +93,8 @@ class RestoredAws:
         self.notes: list[str] = []
         """What an operator would not expect."""
         self._age_s = (target.time_ms - source.time_ms) / 1000
+        self._now_ms = target.time_ms
+        self._oldest_waiting_ms: Mapping[str, int] = {}
         self._filled: set[str] = set()  # the queues whose topics have records
         not_renamed = self._add_queues(source, target, names)
         saved = source.aws
@@ -148,20 +151,40 @@ class RestoredAws:
             if name is not None and name not in present:
                 yield f"the dead-letter queue of {queue.name} is missing: restore it with --topic {queue_key(name)}"
 
+    def note_ages(self, oldest_waiting_ms: Mapping[str, int]) -> None:
+        """Learn when the oldest waiting message of each topic arrived."""
+        self._oldest_waiting_ms = oldest_waiting_ms
+
     def _expiring(self) -> list[pb.SqsQueueSnapshot]:
-        """Return the queues whose messages have spent half their time since the backup alone."""
-        return [
-            one
-            for one in self.rows.queues
-            if one.name in self._filled
-            and int(one.attributes.get(_RETENTION, _DEFAULT_RETENTION_S)) < 2 * self._age_s
-        ]
+        return [one for one in self.rows.queues if one.name in self._filled and self._is_expiring(one)]
+
+    def _is_expiring(self, queue: pb.SqsQueueSnapshot) -> bool:
+        """Whether its oldest message ends soon, or all have spent half their time since the backup alone."""
+        retention_s = int(queue.attributes.get(_RETENTION, _DEFAULT_RETENTION_S))
+        return retention_s < 2 * self._age_s or ends_soon(
+            self._oldest_ms(queue), 1000 * retention_s, self._now_ms
+        )
+
+    def _oldest_ms(self, queue: pb.SqsQueueSnapshot) -> int:
+        return self._oldest_waiting_ms.get(queue_key(queue.name), self._now_ms)
 
     def expiry_warnings(self) -> list[str]:
         names = [one.name for one in self._expiring()]
         if not names:
             return []
-        return [f"the backup is so old that {_RETENTION} may delete messages of the SQS queues {few(names)}"]
+        return [f"soon after the restore, {_RETENTION} may delete messages of the SQS queues {few(names)}"]
+
+    def unkeepable_warnings(self) -> list[str]:
+        names = [
+            one.name
+            for one in self._expiring()
+            if ends_soon(self._oldest_ms(one), 1000 * _RETENTION_S_MAX, self._now_ms)
+        ]
+        if not names:
+            return []
+        return [
+            f"the SQS queues {few(names)} have messages that are too old for the longest {_RETENTION}, 14 days"
+        ]
 
     def keep_expired(self) -> list[str]:
         """Give the expiring queues the longest retention, and return what that changes."""
@@ -171,7 +194,7 @@ class RestoredAws:
         if not queues:
             return []
         names = few([one.name for one in queues])
-        return [f"the SQS queues {names} get the longest {_RETENTION}, 14 days: older messages still expire"]
+        return [f"the SQS queues {names} get the longest {_RETENTION}, 14 days"]
 
     async def restore(self, calls: Calls) -> None:
         """Call it when the topics exist, and before their restore ends. Raises OdradekError."""

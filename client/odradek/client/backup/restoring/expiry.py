@@ -1,13 +1,13 @@
 """Finds the unread records that would expire right after a restore: by retention, or by their own ttl.
 
 The counts are upper bounds. Retention deletes whole segments, and a queue may have finished messages after its oldest
-unfinished one.
+unfinished one. A restore adds every batch. A promotion has no time for that, and takes samples.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -24,6 +24,15 @@ _SOON_MS: Final = 3_600_000
 """The time that consumers get to start and catch up, but at most half of a record's life."""
 _BY_TIME: Final = "retention.ms"
 _BY_SIZE: Final = "retention.bytes"
+
+
+def ends_soon(born_ms: int, life_ms: int, now_ms: int) -> bool:
+    return born_ms + life_ms < now_ms + min(_SOON_MS, life_ms // 2)
+
+
+def has_aged(header: BatchHeader, retention_ms: int, now_ms: int) -> bool:
+    """Whether a batch's retention time ends soon, or has ended."""
+    return min(retention_ms, header.written_ms) >= 0 and ends_soon(header.written_ms, retention_ms, now_ms)
 
 
 @dataclass(slots=True)
@@ -61,6 +70,8 @@ class TopicExpiry:
         self._counts: Counter[str] = Counter()
         self.exceeded: set[str] = set()
         """The settings by which retention deletes records, read or not."""
+        self.oldest_waiting_ms = now_ms
+        """When the oldest message arrived that a queue has not finished."""
 
     def add_reader(self, group_id: str, index: int, offset: int, *, shares: bool, is_queue: bool) -> None:
         self._positions[group_id][index] = offset
@@ -81,7 +92,7 @@ class TopicExpiry:
             self._scans[partition.index] = _RetentionScan(sum(one.size_bytes for one in partition.chunks))
         scan, life_ms = self._scans[partition.index], self._limits[_BY_TIME]
         scan.left_bytes -= header.size
-        scan.is_old &= min(life_ms, header.written_ms) >= 0 and self._ends_soon(header.written_ms, life_ms)
+        scan.is_old &= has_aged(header, life_ms, self._now_ms)
         is_excess = 0 <= self._limits[_BY_SIZE] <= scan.left_bytes
         self._counts["all"] += count
         if count and (scan.is_old or is_excess):
@@ -98,25 +109,63 @@ class TopicExpiry:
             self._counts["unread"] += (
                 min(count, max(unread.values(), default=0)) if self._positions else count
             )
-        if count and self._has_ttls and self._share_groups:
-            self._add_ttls(partition, batch, header)
+        if count:
+            self.add_waiting(partition, batch, header)
 
-    def _add_ttls(self, partition: PartitionPlan, batch: Buffer, header: BatchHeader) -> None:
-        start = min(self._positions[one].get(partition.index, 0) for one in self._share_groups)
-        waiting = range(max(start, partition.start_offset), partition.cut_offset)
-        for record in iter_records(batch) if header.last_offset >= start else ():
+    def _first_unread(self, partition: PartitionPlan, groups: Iterable[str]) -> int:
+        offsets = (self._positions[one].get(partition.index, 0) for one in groups)
+        return max(min(offsets, default=partition.cut_offset), partition.start_offset)
+
+    def _first_exposed(self, partition: PartitionPlan, limit: str) -> int:
+        """Return the offset from which a limit could delete unread records. Without a group, all are unread."""
+        if self._limits[limit] < 0:
+            return partition.cut_offset
+        if not self._positions:
+            return partition.start_offset
+        holders = self._holders(by_time=limit == _BY_TIME, by_size=limit == _BY_SIZE)
+        return self._first_unread(partition, self._positions.keys() - holders)
+
+    def first_aging(self, partition: PartitionPlan) -> int:
+        """Return the offset of the record whose batch `sample_age` needs, or the partition's end."""
+        return self._first_exposed(partition, _BY_TIME)
+
+    def sample_age(self, header: BatchHeader) -> None:
+        if has_aged(header, self._limits[_BY_TIME], self._now_ms):
+            self.exceeded.add(_BY_TIME)
+            self._counts["samples"] += 1
+
+    def sample_size(self, partition: PartitionPlan) -> None:
+        """Estimate the unread bytes from the sizes of the chunks."""
+        offset = self._first_exposed(partition, _BY_SIZE)
+        unread_bytes = sum(
+            one.size_bytes * min(1, (one.end_offset - offset) / (one.end_offset - one.first_offset))
+            for one in partition.chunks
+            if one.end_offset > max(offset, one.first_offset)
+        )
+        if 0 <= self._limits[_BY_SIZE] < unread_bytes:
+            self.exceeded.add(_BY_SIZE)
+            self._counts["samples"] += 1
+
+    def first_waiting(self, partition: PartitionPlan) -> int:
+        """Return the offset from which `add_waiting` needs the batches, or the partition's end."""
+        return self._first_unread(partition, self._share_groups) if self._has_ttls else partition.cut_offset
+
+    def add_waiting(self, partition: PartitionPlan, batch: Buffer, header: BatchHeader) -> None:
+        """Take a batch whose messages may wait in a queue."""
+        waiting = range(self.first_waiting(partition), partition.cut_offset)
+        if not waiting or header.last_offset < waiting.start:
+            return
+        self.oldest_waiting_ms = min(self.oldest_waiting_ms, header.written_ms)
+        for record in iter_records(batch):
             if record.headers and record.offset in waiting:
                 arrival_ms = header.arrival_ms or record.timestamp
                 expiry_ms = valid_queue_headers(record.headers).expiry_ms(arrival_ms)
                 # One that had expired by the time of the backup is dead already.
-                if expiry_ms > self._saved_ms and self._ends_soon(arrival_ms, expiry_ms - arrival_ms):
+                if expiry_ms > self._saved_ms and ends_soon(arrival_ms, expiry_ms - arrival_ms, self._now_ms):
                     partition.overdue.add(record.offset)
                     self._counts["overdue"] += 1
 
-    def _ends_soon(self, born_ms: int, life_ms: int) -> bool:
-        return born_ms + life_ms < self._now_ms + min(_SOON_MS, life_ms // 2)
-
-    def warnings(self) -> Iterator[str]:
+    def retention_warnings(self) -> Iterator[str]:
         counts = self._counts
         why = ", ".join(f"{one}={self._limits[one]}" for one in sorted(self.exceeded))
         by = f", unread by {few(sorted(self._behind))}" if self._behind else ""
@@ -126,15 +175,19 @@ class TopicExpiry:
         elif counts["unread"]:
             lost = counted(counts["unread"], "record")
             yield f"retention will delete up to {lost} of {self._name} soon after the restore ({why}){by}"
-        if counts["overdue"]:
-            lost = counted(counts["overdue"], "waiting message")
+        elif counts["samples"]:
+            yield f"retention will delete unread records of {self._name} soon after the restore ({why})"
+
+    def ttl_warnings(self) -> Iterator[str]:
+        if count := self._counts["overdue"]:
+            lost = counted(count, "waiting message")
             yield f"up to {lost} of {self._name} will expire soon after the restore (ttl)"
 
-    def notes_on_keeping(self) -> Iterator[str]:
+    def notes_on_keeping(self, *, lifts_ttls: bool) -> Iterator[str]:
         """Say what it takes to keep the records."""
         if self.exceeded:
             yield f"{self._name} keeps its records, and grows, without its {' and '.join(sorted(self.exceeded))}"
-        if count := self._counts["overdue"]:
+        if lifts_ttls and (count := self._counts["overdue"]):
             yield f"{self._name} gets {counted(count, 'message')} without the ttl"
 
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import zlib
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import replace
@@ -17,6 +17,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from odradek.client.backup.location.archive import CHUNKS_AT_ONCE, Archive, Backup, BackupError
 from odradek.client.backup.location.rules import amqp_rules, native_rules
+from odradek.client.backup.restoring.access import check_access
 from odradek.client.backup.restoring.amqp import RestoredAmqp
 from odradek.client.backup.restoring.aws import RestoredAws, add_unsaved_queues
 from odradek.client.backup.restoring.chunk_reader import ChunkReader
@@ -188,7 +189,7 @@ class Restore:
         self._awaited = [one for one in awaited if one.topic in self._names and QUEUE_ENABLE in one.configs]
         self._host_count = 0
         self._has_old_nodes = False
-        self._expiries: dict[str, TopicExpiry] = {}
+        self._expiries: Mapping[str, TopicExpiry] = {}
         self._lifted: dict[str, dict[str, str]] = {}  # by topic, the limits that `keep_expired` has removed
         self.brings_commits = True
         self.schemas: RestoredSchemas | None = None
@@ -202,6 +203,7 @@ class Restore:
     async def check(self) -> None:
         """Refuse a restore that would meet topics or groups in use, or whose settings are invalid."""
         if not self._options.is_promotion:
+            check_access(self._source, self._target)
             self._restore_id(self._target)
         nodes = (await self._calls.send(ListNodesRequest())).nodes
         self._has_old_nodes = any(one.reachable and one.version in _OLD_RELEASES for one in nodes)
@@ -246,28 +248,69 @@ class Restore:
 
     async def read(self, earlier: Backup | None, progress: Progress) -> None:
         """Read the whole backup, and find what the operator should know beforehand."""
-        settings = {one.name: self._settings(one) for one in self.plan.topics}
-        self._expiries = expiries_of(self.plan, settings, self._target.topic_defaults, self._target.time_ms)
+        expiries = self.new_expiries()
         await self.plan.read(
             self._options.until_ms,
             earlier.manifest if earlier else None,
             progress,
-            lambda partition, *batch: self._expiries[partition.topic].add_batch(partition, *batch),
+            lambda partition, *batch: expiries[partition.topic].add_batch(partition, *batch),
         )
+        self.note_expiries(expiries)
         self.notes += self.notes_on_result(earlier)
 
+    def new_expiries(self) -> dict[str, TopicExpiry]:
+        """Return one for each topic, which knows no records yet."""
+        settings = {one.name: self._settings(one) for one in self.plan.topics}
+        return expiries_of(self.plan, settings, self._target.topic_defaults, self._target.time_ms)
+
+    def note_expiries(self, expiries: Mapping[str, TopicExpiry]) -> None:
+        self._expiries = expiries
+        self.aws.note_ages({name: one.oldest_waiting_ms for name, one in expiries.items()})
+
+    def settle_expiry(self, tell: Callable[[str], object], *, keeps: bool, drops: bool) -> None:
+        """Keep the unread records that would expire at once, or let them go. Raises BackupError without that choice.
+
+        With both choices, only those go that cannot be kept."""
+        warnings = self._unkeepable_warnings() if keeps else self.expiry_warnings()
+        for line in warnings:
+            tell(line)
+        if warnings and not drops:
+            raise BackupError(f"unread records would expire at once: {self._ways_on(keeps=keeps)}")
+        for line in self.keep_expired() if keeps else ():
+            tell(line)
+
+    def _ways_on(self, *, keeps: bool) -> str:
+        if not keeps:
+            return "add --keep-expired to keep them, or --drop-expired to lose them"
+        text = "--keep-expired cannot keep these, so also add --drop-expired to lose them"
+        if self._options.is_promotion and self._ttl_warnings():
+            text += ". To lift a ttl, run `odradek backup restore --keep-expired` in an empty cluster instead"
+        return text
+
     def expiry_warnings(self) -> list[str]:
-        of_topics = [line for one in self._expiries.values() for line in one.warnings()]
-        return of_topics + self.aws.expiry_warnings()
+        of_topics = [line for one in self._expiries.values() for line in one.retention_warnings()]
+        return of_topics + self._ttl_warnings() + self.aws.expiry_warnings()
+
+    def _unkeepable_warnings(self) -> list[str]:
+        """Name what expires in spite of `keep_expired`."""
+        of_ttls = self._ttl_warnings() if self._options.is_promotion else []
+        return of_ttls + self.aws.unkeepable_warnings()
+
+    def _ttl_warnings(self) -> list[str]:
+        return [line for one in self._expiries.values() for line in one.ttl_warnings()]
 
     def keep_expired(self) -> list[str]:
-        """Lift the limits and the ttls by which records would go, and return what that changes."""
-        self.plan.keeps_overdue = True
+        """Lift the limits and the ttls by which records would go, and return what that changes.
+
+        A promotion lifts no ttls, as its records are written already."""
+        self.plan.keeps_overdue = lifts_ttls = not self._options.is_promotion
         for topic in self.plan.topics:
-            if exceeded := self._expiries[topic.name].exceeded:
-                self._lifted[topic.name] = lifting_settings(self._settings(topic), exceeded)
-        of_topics = [line for one in self._expiries.values() for line in one.notes_on_keeping()]
-        return of_topics + self.aws.keep_expired()
+            if (expiry := self._expiries.get(topic.name)) and expiry.exceeded:
+                self._lifted[topic.name] = lifting_settings(self._settings(topic), expiry.exceeded)
+        notes = [
+            line for one in self._expiries.values() for line in one.notes_on_keeping(lifts_ttls=lifts_ttls)
+        ]
+        return notes + self.aws.keep_expired()
 
     def commands_to_expire(self) -> list[str]:
         """Return the commands that undo `keep_expired`.
@@ -329,7 +372,7 @@ class Restore:
             return notes + differences([source.node_settings], target)
         notes += differences_after_restore(source, target)
         if source.acls and not target.has_authorizer:
-            notes.append(f"{len(source.acls)} ACLs are left out, because the cluster has no authorizer")
+            notes.append(f"{len(source.acls)} ACLs are left out, because neither cluster has an authorizer")
         if kept := sorted({one.name for one in source.users} & {one.name for one in target.users}):
             notes.append(f"users that the cluster has keep their passwords: {few(kept)}")
         return notes + notes_on_keys(source.users, kept)

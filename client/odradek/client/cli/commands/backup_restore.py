@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import sys
 import time
 from typing import TYPE_CHECKING
 
@@ -20,6 +19,7 @@ from odradek.client.cli.commands.backup_common import (
     show_progress,
 )
 from odradek.client.cli.commands.backup_damage import add_skip_damaged, report_losses, settle_damage
+from odradek.client.cli.commands.backup_expiry import add_expiry_choices, show_commands_to_expire
 from odradek.client.cli.exits import CommandError
 from odradek.client.cli.main import (
     CommandParser,
@@ -65,12 +65,7 @@ def fill_restore(verb: CommandParser) -> None:
         "--skip-group", action="append", default=[], metavar="NAME", help="leave out this group or queue"
     )
     verb.add_argument("--no-groups", action="store_true", help="leave out all groups and queues")
-    verb.add_argument(
-        "--keep-expired",
-        action="store_true",
-        help="keep records that would be deleted right after the restore, by removing the retention"
-        " limits and expiry times that they exceed",
-    )
+    add_expiry_choices(verb, lifted="retention limits and expiry times")
     add_skip_damaged(verb)
     verb.add_argument(
         "--replicas",
@@ -91,8 +86,7 @@ def fill_restore(verb: CommandParser) -> None:
         "-y",
         "--yes",
         action="store_true",
-        help="do not ask whether to keep restored records that are past their retention time; they are"
-        " deleted unless you add --keep-expired",
+        help="ask no questions: fail if records would be lost, unless another option says what to do",
     )
     verb.add_argument(
         "--dry-run", action="store_true", help="check the backup and the cluster, and change nothing"
@@ -139,7 +133,7 @@ async def restore(options: argparse.Namespace) -> int:
                 hold.is_still_needed = True
                 await _run(job, backup)
                 hold.is_still_needed = False
-                _show_commands_to_expire(job)
+                show_commands_to_expire(job.commands_to_expire())
     until_ms = snapshot.time_ms if options.until is None else min(options.until, snapshot.time_ms)
     done = "can be restored" if options.dry_run else "restored"
     say(f"{backup.backup_id}: {done} as of {format_time_ms(until_ms)} ({', '.join(_counts(job, options))})")
@@ -174,22 +168,11 @@ def _skipped_groups(backup: Backup, options: argparse.Namespace) -> set[str]:
 
 
 def _settle_expiry(job: Restore, options: argparse.Namespace) -> None:
-    """Say which unread records would expire right after the restore, and keep them if the operator wants that."""
-    warnings = [] if options.keep_expired else job.expiry_warnings()
-    for line in warnings:
-        complain(line)
-    if options.keep_expired or (warnings and not options.dry_run and offer(options, "Keep them?")):
-        for line in job.keep_expired():
-            complain(line)
-    elif warnings:
-        complain("restore with --keep-expired to keep them")
-
-
-def _show_commands_to_expire(job: Restore) -> None:
-    if commands := job.commands_to_expire():
-        complain("to let the kept records and dead letters expire, run these commands in this order:")
-        for command in commands:
-            sys.stderr.write(f"  {command}\n")
+    """Ask a person who has not said what becomes of the unread records that would expire at once."""
+    keeps = options.keep_expired
+    if not (keeps or options.drop_expired or options.dry_run) and (warnings := job.expiry_warnings()):
+        keeps = offer(options, "\n".join([*warnings, "Keep them?"]))
+    job.settle_expiry(complain, keeps=keeps, drops=options.drop_expired)
 
 
 async def _run(job: Restore, backup: Backup) -> None:

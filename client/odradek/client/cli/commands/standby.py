@@ -17,6 +17,7 @@ from odradek.client.cli.commands.backup_common import (
     show_progress,
 )
 from odradek.client.cli.commands.backup_damage import add_skip_damaged, report_losses, settle_damage
+from odradek.client.cli.commands.backup_expiry import add_expiry_choices, show_commands_to_expire
 from odradek.client.cli.exits import CommandError
 from odradek.client.cli.main import CommandParser, Verbs, argument, complain, say
 from odradek.client.text.wording import counted
@@ -58,6 +59,7 @@ def fill(parser: CommandParser) -> None:
         action="store_true",
         help="promote with the backup that the standby holds, and neither read nor write the location",
     )
+    add_expiry_choices(verb, lifted="retention limits")
     add_skip_damaged(verb)
     modes = verb.add_mutually_exclusive_group()
     modes.add_argument("--drill", action="store_true", help="promote, but let the first site's backups go on")
@@ -160,7 +162,13 @@ async def _promote(options: argparse.Namespace, archive: Archive | None) -> int:
     mode = PromotionMode.DRILL if options.drill else PromotionMode.REAL
     if options.dry_run:
         mode = PromotionMode.DRY_RUN
-    asked = PromoteOptions(mode=mode, backup_id=options.backup, replicas=options.replicas)
+    asked = PromoteOptions(
+        mode=mode,
+        backup_id=options.backup,
+        replicas=options.replicas,
+        keeps_expired=options.keep_expired,
+        drops_expired=options.drop_expired,
+    )
     async with open_calls(options) as calls:
         job = Promote(calls, archive, asked, complain, lambda damage: _settle(damage, options))
         state = await job.look()
@@ -170,11 +178,10 @@ async def _promote(options: argparse.Namespace, archive: Archive | None) -> int:
         backup = await _check(job, state)
         if options.dry_run:
             with show_progress("checking") as progress:
-                warnings = await job.read_all(backup, state, progress)
-            for line in warnings:
-                complain(line)
+                await job.read_all(backup, state, progress)
         else:
             backup = await _run(job, backup, state)
+            show_commands_to_expire(job.commands_to_expire)
     _say_promoted(backup, "can be promoted" if options.dry_run else "promoted")
     if job.kind.is_unfenced:
         complain(_NOT_FENCED)

@@ -149,7 +149,9 @@ def test_a_topic_keeps_the_retention_that_it_had_from_its_cluster(target, backup
 def test_records_that_retention_will_delete_are_announced(source, target, backups):
     put(source, source.create_topic("t", 1, {"retention.ms": 10**9}), b"a", timestamp_ms=1000)
     backups.create(source)
-    assert "retention will delete all records of t" in backups.restore(target, "--dry-run").err
+    assert (
+        "retention will delete all records of t" in backups.restore(target, "--dry-run", "--drop-expired").err
+    )
     assert backups.restore(target, "-c", "retention.ms=-1").err == ""
 
 

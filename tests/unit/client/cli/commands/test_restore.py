@@ -324,19 +324,20 @@ def test_unread_records_that_would_expire_are_named_and_can_be_kept(broker, admi
         put(broker, topic, b"new")
     commit(broker, t=1, read=2)
     run("save", "topic delete t read")
-    said = run("restore -c retention.ms=7d --dry-run")
+    said = run("restore -c retention.ms=7d --dry-run", code=exits.FAILED)
     assert "up to 1 record of t " in said and "unread by g" in said and "--keep-expired" in said
     assert "of read" not in said
-    assert "up to 2 records of read" in run("restore -c retention.ms=7d --no-groups --dry-run")
+    assert "up to 2 records of read" in run("restore -c retention.ms=7d --no-groups --dry-run --drop-expired")
     assert "1 record of t soon after the restore (retention.bytes=1)" in run(
-        "restore -c retention.bytes=1 --dry-run"
+        "restore -c retention.bytes=1 --dry-run --drop-expired"
     )
     assert run("restore -c retention.ms=7d -c cleanup.policy=compact --dry-run") == ""
 
     monkeypatch.setattr(confirming, "is_terminal", lambda _: True)
     monkeypatch.setattr(confirming, "_agrees", lambda _: True)
     assert "config set topic:t retention.ms=604800000" in run("restore --topic t -c retention.ms=7d")
-    run("restore --topic t --as unasked -c retention.ms=7d --yes")
+    run("restore --topic t --as unasked -c retention.ms=7d --yes", code=exits.FAILED)
+    run("restore --topic t --as unasked -c retention.ms=7d --drop-expired")
     assert [admin.get_topic(one).configs["retention.ms"] for one in ("t", "unasked")] == ["-1", "604800000"]
 
 
@@ -481,9 +482,11 @@ def test_a_queue_holds_its_messages_and_their_ttl_can_be_lifted(broker, admin, r
     put(broker, "q", b"in time", ttl=30 * 86_400)
     run("save", "topic delete q")
     broker.advance_clock(8 * 86_400)
-    said = run("restore --topic q --dry-run")
+    said = run("restore --topic q --dry-run", code=exits.FAILED)
     assert "1 waiting message of q will expire" in said and "retention" not in said
-    assert "retention" in run("restore --topic q -c odradek.queue.keep.unfinished=false --dry-run")
+    assert "retention" in run(
+        "restore --topic q -c odradek.queue.keep.unfinished=false --dry-run --drop-expired"
+    )
     run("restore --topic q --keep-expired")
     assert work(broker, 3) == [b"in time", b"overdue", b"plain"]
     assert [len(one.headers) for one in broker.records("q")] == [0, 0, 1]
