@@ -191,7 +191,9 @@ def test_acls_follow_the_source_until_their_topic_has_moved(move, topic, tmp_pat
         for side, who in (source, "stays"), (source, "revoked"), (source, "denied --deny"), (target, "own"):
             side.run(f"acl add User:{who} --operation read --topic {topic}")
         source.run("quota set --user stays producer_byte_rate=1000")
-        assert "the target has no authorizer" in move("plan")
+        assert "the target has no authorizer" in move("plan", 1)
+        assert "the target has no authorizer" in move("copy --once", 1)
+        assert move.target.offsets(topic) is None
         move.target = target
         move("copy --once")
         assert principals() == ["User:denied", "User:own", "User:revoked", "User:stays"]

@@ -18,17 +18,31 @@ from odradek.v1.backup_service_pb2 import SetMigrationNotesRequest
 
 pytestmark = pytest.mark.ci
 
+LENIENT = {
+    "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "allow.everyone.if.no.acl.found": "true",
+}
+
 
 @pytest.fixture(scope="module")
 def guarded(tmp_path_factory):
     """A source on which the user may do all that no ACL denies."""
-    properties = {
-        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "allow.everyone.if.no.acl.found": "true",
-    }
-    with Side(tmp_path_factory.mktemp("guarded"), properties) as node:
+    with Side(tmp_path_factory.mktemp("guarded"), LENIENT) as node:
         node.start()
         yield node
+
+
+@pytest.fixture(scope="module")
+def guarded_target(tmp_path_factory):
+    with Side(tmp_path_factory.mktemp("guarded-target"), LENIENT | {"super.users": "User:ANONYMOUS"}) as node:
+        node.start()
+        yield node
+
+
+@pytest.fixture
+def guarded_move(move, guarded, guarded_target):
+    move.source, move.target = guarded, guarded_target
+    return move
 
 
 def share_consumer(source, topic):
@@ -128,7 +142,7 @@ def test_a_registry_is_remembered_without_its_login(move, guarded, target, topic
         logins.append(f"{url} {options}")
         init(client, url, **options)
 
-    with Side(tmp_path / "target") as move.target:
+    with Side(tmp_path / "target", LENIENT | {"super.users": "User:ANONYMOUS"}) as move.target:
         move.target.start()
         move.source = guarded
         guarded.write(topic, "a=1")
@@ -152,7 +166,10 @@ def test_a_registry_is_remembered_without_its_login(move, guarded, target, topic
 
 
 @pytest.mark.parametrize("operation", ["read", "describe"])
-def test_a_topic_waits_for_its_permission_and_the_others_go_on(move, guarded, topic, monkeypatch, operation):
+def test_a_topic_waits_for_its_permission_and_the_others_go_on(
+    guarded_move, guarded, topic, monkeypatch, operation
+):
+    move = guarded_move
     denial = f"* --deny --operation {operation} --topic {topic}-secret"
     ends = []
 
@@ -170,7 +187,6 @@ def test_a_topic_waits_for_its_permission_and_the_others_go_on(move, guarded, to
         )
         guarded.run(f"acl delete {denial}")
 
-    move.source = guarded
     for name in (topic, f"{topic}-secret"):
         guarded.write(name, "a=1")
     assert f"topic {topic}-secret goes on" in Passes(move, monkeypatch).copy(withdraw, give_back)
@@ -181,8 +197,8 @@ def test_a_topic_waits_for_its_permission_and_the_others_go_on(move, guarded, to
         assert f"topic {topic}-secret: " in move(verb, code)
 
 
-def test_a_hidden_topic_is_named(move, guarded, topic):
-    move.source = guarded
+def test_a_hidden_topic_is_named(guarded_move, guarded, topic):
+    move = guarded_move
     for name in (topic, f"{topic}-secret"):
         guarded.write(name, "a=1")
     guarded.run(f"acl add other --operation read --topic {topic}-secret")
@@ -192,8 +208,8 @@ def test_a_hidden_topic_is_named(move, guarded, topic):
     assert "both sides agree" not in said
 
 
-def test_hidden_settings_and_a_hidden_group_stop_only_themselves(move, guarded, topic):
-    move.source = guarded
+def test_hidden_settings_and_a_hidden_group_stop_only_themselves(guarded_move, guarded, topic):
+    move = guarded_move
     for name in (topic, f"{topic}-secret"):
         guarded.write(name, "a=1")
         guarded.commit(name, topic, 1)

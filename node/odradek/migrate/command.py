@@ -66,7 +66,11 @@ def fill(parser: CommandParser) -> None:
             verb.add_argument(
                 flag, metavar="PATTERN", action="append", default=[], help=f"{text}; may be repeated"
             )
-        verb.add_argument("--skip-acls", action="store_true", help="do not copy ACLs")
+        verb.add_argument(
+            "--skip-acls",
+            action="store_true",
+            help="do not copy ACLs, even if every client can then read the copied records",
+        )
         verb.add_argument(
             "--replicas",
             metavar="N",
@@ -83,6 +87,11 @@ def fill(parser: CommandParser) -> None:
         add_registry_option(verb)
     of_copy.add_argument(
         "--once", action="store_true", help="exit after copying the records that Kafka has now"
+    )
+    of_finish.add_argument(
+        "--drop-expired",
+        action="store_true",
+        help="go on although retention will delete unread records at once",
     )
     of_finish.add_argument(
         "--force",
@@ -171,11 +180,12 @@ async def finish(options: argparse.Namespace) -> int:
 
     async with _migration(options) as migration:
         if options.force:
-            say(f"Opened {counted(len(await force(migration)), 'topic')}.")
+            opened = await force(migration, drops_expired=options.drop_expired)
+            say(f"Opened {counted(len(opened), 'topic')}.")
             await end_watch(migration.target, Task.COPY)
             return exits.OK
         await migration.connect()
-        agrees = await Finishing(migration).run()
+        agrees = await Finishing(migration, drops_expired=options.drop_expired).run()
         await end_watch(migration.target, Task.COPY)
     if not migration.topics.moving:
         say(_nothing_left(migration))

@@ -63,6 +63,11 @@ class SourceBrokers:
             return [f"the settings of the brokers are not compared: {self._refusal}"]
         return differences(list(self._values.values()), target)
 
+    @property
+    def denies_by_default(self) -> bool:
+        """Whether a broker with an authorizer is known to refuse what no ACL allows."""
+        return any(one.get(ALLOW_EVERYONE) == "false" for one in self._values.values())
+
     def widest_limits(self) -> dict[str, str]:
         """Return the widest of each limit in which the brokers differ. A topic is described by only one of them."""
         widest = {}

@@ -12,8 +12,11 @@ from contextlib import suppress
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from odradek.client.cli.exits import CommandError
 from odradek.client.filling.calls import Calls
 from odradek.client.filling.cluster import create_acls, delete_acls, lacking_quotas, set_quotas
+from odradek.client.filling.node_settings import ALLOW_EVERYONE
+from odradek.client.filling.settings import is_true
 from odradek.migrate.kafka.source import KafkaSource, SourceRefusalError, TryAgainError, check
 from odradek.migrate.metadata.topics import MOVED, MovingTopics
 from odradek.proto.kafka.errors import ErrorCode
@@ -101,7 +104,6 @@ class MovingAccess:
             )
         if response.error_code != ErrorCode.SECURITY_DISABLED:
             check(response.error_code, f"its ACLs. --skip-acls goes on, but {_HIDDEN}")
-        self._has_read_acls = True
         self.acls = {
             _CopiedAcl(
                 one.principal, one.operation, its.resource_type, its.resource_name, its.pattern_type == _PREFIXED,
@@ -110,9 +112,28 @@ class MovingAccess:
             for its in response.resources
             for one in its.acls
         }  # fmt: skip
-        if self.acls and not self._topics.snapshot.has_authorizer:
-            return ["the target has no authorizer: it gets no ACLs, and all its clients may read the copy"]
+        if response.error_code != ErrorCode.SECURITY_DISABLED and (why := self._why_exposed()):
+            text = f"{why}. To copy the records without their ACLs, add --skip-acls"
+            # A run that has begun waits for the operator.
+            raise TryAgainError(text) if self._has_read_acls else CommandError(text)
+        self._has_read_acls = True
         return []
+
+    def _why_exposed(self) -> str:
+        """Say why the target's clients could read what the source's authorizer refuses them, if they could."""
+        target = self._topics.snapshot
+        denies_by_default = self._topics.brokers.denies_by_default
+        if (self.acls or denies_by_default) and not target.has_authorizer:
+            return (
+                "the source guards its records with ACLs, and the target has no authorizer, so every client could read"
+                " the copy: turn on authorization with authorizer.class.name and super.users on all its nodes"
+            )
+        if denies_by_default and is_true(target.node_settings, ALLOW_EVERYONE):
+            return (
+                "the source guards its records, and at the target every client could read the topics that have no ACL:"
+                f" run all its nodes without {ALLOW_EVERYONE}"
+            )
+        return ""
 
     def _note(self, acl: _CopiedAcl) -> str:
         return f"acl {self._source.cluster_id} {json.dumps(acl)}"

@@ -17,6 +17,7 @@ from odradek.migrate.migration import PASS_S, Migration
 from odradek.migrate.problems import Problem, copy_again
 from odradek.migrate.records.batches import CopyError
 from odradek.migrate.records.identity import require_same_records
+from odradek.migrate.verbs.expiry import expiry_problems, first_unread
 from odradek.migrate.verbs.left_behind import left_groups, note_offsets
 from odradek.migrate.verbs.saving import split_note_name
 from odradek.proto.kafka.timestamps import LATEST
@@ -29,8 +30,9 @@ QUIET_S = 3.0
 class Finishing:
     """Ends a migration whose applications have stopped."""
 
-    def __init__(self, migration: Migration) -> None:
+    def __init__(self, migration: Migration, *, drops_expired: bool) -> None:
         self._migration = migration
+        self._drops_expired = drops_expired
         self._quiet_from_s = math.inf
         self._compared: set[Key] = set()
         """The partitions without a topic id that were read in full."""
@@ -66,6 +68,8 @@ class Finishing:
             return False
         migration.refuse(migration.problems())
         await self._compare_records()
+        if not self._drops_expired:
+            await self._refuse_expiry()
         await self._copy_state()
         await self._read_commits()
         await asyncio.sleep(self._quiet_from_s + QUIET_S - time.monotonic())
@@ -127,6 +131,18 @@ class Finishing:
 
         await for_each(keys, compare)
         migration.refuse(problems)
+
+    async def _refuse_expiry(self) -> None:
+        migration = self._migration
+        topics = migration.topics
+        await topics.read_target()
+        unread = first_unread(
+            (key, position.offset)
+            for group in migration.groups.groups.values()
+            for key, position in group.offsets.items()
+            if key[0] in topics.moving
+        )
+        migration.refuse(await expiry_problems(topics, unread, "raise its retention.ms at the source"))
 
     async def _copy_state(self) -> None:
         migration = self._migration

@@ -7,15 +7,18 @@ from collections import defaultdict
 from collections.abc import Collection, Mapping
 from typing import Final
 
+from odradek.client.backup.snapshots import position_of
 from odradek.client.cli.exits import CommandError
 from odradek.client.filling.calls import for_each
 from odradek.client.filling.partition import FillingPartition
 from odradek.client.text.wording import few
+from odradek.migrate.kafka.source import Key
 from odradek.migrate.metadata import unmovable
 from odradek.migrate.metadata.notes import SourceNotes, Subject
-from odradek.migrate.metadata.topics import MOVED, moved_note
+from odradek.migrate.metadata.topics import MOVED, MovingTopics, moved_note
 from odradek.migrate.migration import Migration
 from odradek.migrate.problems import Problem, ProblemKind
+from odradek.migrate.verbs.expiry import expiry_problems, first_unread
 from odradek.migrate.verbs.finishing import forget_problems
 from odradek.migrate.verbs.liveness import require_gone
 from odradek.migrate.verbs.saving import Early, split_note_name
@@ -24,6 +27,7 @@ _MISSING: Final = (
     "what `copy` had not reached is missing, and so are quotas and the settings of groups. Open transactions are"
     " aborted, so one may be committed in only some of its partitions"
 )
+_WAY_TO_KEEP: Final = "run `odradek config set topic:{name} retention.ms=-1`"
 _OF_EARLY: Final = {
     Early.PRESENT: "these groups resume at offsets that are ahead of the copy of {}, so results that they wrote there"
     " may be missing",
@@ -32,7 +36,7 @@ _OF_EARLY: Final = {
 }
 
 
-async def force(migration: Migration) -> list[str]:
+async def force(migration: Migration, *, drops_expired: bool) -> list[str]:
     """Open the chosen copies, and return their names. Raises CommandError and OdradekError."""
     topics = migration.topics
     await topics.read_target()
@@ -49,6 +53,8 @@ async def force(migration: Migration) -> list[str]:
     notes = SourceNotes(topics, cluster_id)
     stopped = {name: one for name, one in notes.stopped_topics().items() if migration.scope.has_topic(name)}
     migration.refuse(_obstacles(migration, origins, stopped))
+    if not drops_expired:
+        migration.refuse(await expiry_problems(topics, _unread(topics, origins), _WAY_TO_KEEP))
     migration.tell([_MISSING, *_on_stopped(stopped, notes), *_on_groups(migration, origins, notes)])
     copies = [topics.present[name] for name in origins]
     ends = {one.name: [its.high_watermark for its in one.partitions] for one in copies}
@@ -59,6 +65,17 @@ async def force(migration: Migration) -> list[str]:
     await topics.open_as_they_are(origins)
     await forget_problems(notes, topics, set(origins))
     return list(origins)
+
+
+def _unread(topics: MovingTopics, names: Collection[str]) -> dict[Key, int]:
+    """Return the first unread offset of each partition. Where no group has an offset, all records are unread."""
+    keys = [(name, index) for name in names for index in range(len(topics.present[name].partitions))]
+    positions = first_unread(
+        ((one.topic, one.partition), position_of(one))
+        for group in topics.snapshot.groups
+        for one in group.partitions
+    )
+    return {key: positions.get(key, 0) for key in keys}
 
 
 def _obstacles(migration: Migration, names: Collection[str], stopped: Mapping[str, Problem]) -> list[Problem]:
