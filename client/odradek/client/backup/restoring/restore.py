@@ -25,6 +25,7 @@ from odradek.client.backup.restoring.commits import drop_partial_commits, moves_
 from odradek.client.backup.restoring.damage import BackupDamage
 from odradek.client.backup.restoring.expiry import TopicExpiry, expiries_of
 from odradek.client.backup.restoring.groups import RestoredGroups
+from odradek.client.backup.restoring.later_work import groups_with_later_work
 from odradek.client.backup.restoring.lifted_limits import undoing_commands
 from odradek.client.backup.restoring.plan import PartitionPlan, RestorePlan
 from odradek.client.backup.restoring.schemas import RestoredSchemas
@@ -100,6 +101,8 @@ class RestoreOptions(NamedTuple):
     replicas: int | None = None
     settings: Mapping[str, str] = {}
     """For every topic, in place of the backup's."""
+    insists_on_groups: bool = False
+    """Whether groups and queues are restored even if they may then skip work, or repeat it beside the original."""
     is_promotion: bool = False
     """Whether the cluster is a standby, whose topics `client/standby` creates and fills."""
 
@@ -123,6 +126,8 @@ async def prepare_restore(
     selection.leave_out({options.topics[one] if one in renamed else one for one in options.skipped_groups})
     if options.topics:
         await selection.narrow(options.topics)
+        why = "would deliver the lost messages from the copy, even those that were finished after the backup"
+        _refuse_groups(selection.repeating_queues, why, options)
     else:
         await selection.needs_schemas(None)
     damage = BackupDamage(archive, backup._replace(manifest=selection.manifest))
@@ -135,9 +140,20 @@ async def prepare_restore(
     await job.read(earlier, progress)
     if options.until_ms is not None:
         await job.plan.omit_cut_letters(reader, selection.present_letters)
+        before = earlier.manifest.snapshot if earlier else pb.ClusterSnapshot()
+        why = "may have processed records after that time, and would not write the dropped results again"
+        _refuse_groups(groups_with_later_work(job.plan, before), why, options)
     job.notes += selection.notes + notes_on_unsaved
     job.schemas = selection.schemas
     return job
+
+
+def _refuse_groups(names: list[str], why: str, options: RestoreOptions) -> None:
+    if names and not options.insists_on_groups:
+        raise BackupError(
+            f"these groups or queues {why}: {few(names)}. Leave them out with --no-groups or --skip-group, or add"
+            " --with-groups to restore them all the same"
+        )
 
 
 async def prepare_promotion(

@@ -46,7 +46,7 @@ class RestoredSchemas:
         try:
             found = await self._preview()
             if reader is not None and found.deleted_ids:
-                self._request.used_ids.extend(await _used(set(found.deleted_ids), reader, chunks))
+                self._request.used_ids.extend(await used_ids(set(found.deleted_ids), reader, chunks))
                 found = await self._preview()
         except OdradekError as error:
             if error.status != "UNIMPLEMENTED":
@@ -65,7 +65,7 @@ class RestoredSchemas:
             await self._calls.send(self._request)
 
 
-async def _used(ids: set[bytes], reader: ChunkReader, chunks: Iterable[pb.BackupChunk]) -> set[bytes]:
+async def used_ids(ids: set[bytes], reader: ChunkReader, chunks: Iterable[pb.BackupChunk]) -> set[bytes]:
     """Return those of `ids` that a record of the chunks names."""
     used: set[bytes] = set()
 

@@ -8,6 +8,7 @@ from typing import Any, Final
 from odradek.client.backup.location.archive import BackupError
 from odradek.client.backup.restoring.chunk_reader import ChunkReader
 from odradek.client.backup.restoring.contents import PresentRecords
+from odradek.client.backup.restoring.schema_ids import refuse_other_schemas
 from odradek.client.backup.restoring.schemas import RestoredSchemas
 from odradek.client.backup.snapshots import (
     bindings_of,
@@ -46,6 +47,8 @@ class TopicSelection:
         """The files of the dead-letter topics that the cluster has already."""
         self.schemas: RestoredSchemas | None = None
         """Set if the cluster has the backup's schema registry."""
+        self.repeating_queues: list[str] = []
+        """The queues in use that get messages from a copy, which they may have finished since the backup."""
         self.notes: list[str] = []
         """What an operator would not expect."""
 
@@ -86,12 +89,17 @@ class TopicSelection:
             return False
         if self._is_missing(SCHEMAS_TOPIC):
             return True
-        problem = "the cluster's schema registry differs from the backup's, so records may name wrong schemas"
+        problem = (
+            "the cluster's schema registry differs from the backup's, so it may lack the records' schemas"
+        )
         if await self._records.has_all(SCHEMAS_TOPIC):
             await self._choose_deleted_schemas(topics)
         elif topics is None:
             raise BackupError(f"{problem}: restore into a new cluster, or choose topics with --topic")
         else:
+            await refuse_other_schemas(
+                self._calls, self._reader, self.manifest, self._present[SCHEMAS_TOPIC], topics
+            )
             self.notes.append(problem)
         saved = self.manifest.snapshot.topics
         del saved[[one.name for one in saved].index(SCHEMAS_TOPIC)]
@@ -127,7 +135,9 @@ class TopicSelection:
             ):
                 self.leave_out({name})
                 self.notes.append(f"{old} still exists, so {name} does not get its messages again from {new}")
-            elif remaining > _SKIPPED_MAX or (remaining and not has_index):
+                continue
+            self.repeating_queues.append(name)
+            if remaining > _SKIPPED_MAX or (remaining and not has_index):
                 self.notes.append(f"{note}, and also the later ones that {old} still has")
             else:
                 for state in states:

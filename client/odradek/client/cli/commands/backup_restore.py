@@ -64,7 +64,13 @@ def fill_restore(verb: CommandParser) -> None:
     verb.add_argument(
         "--skip-group", action="append", default=[], metavar="NAME", help="leave out this group or queue"
     )
-    verb.add_argument("--no-groups", action="store_true", help="leave out all groups and queues")
+    groups = verb.add_mutually_exclusive_group()
+    groups.add_argument("--no-groups", action="store_true", help="leave out all groups and queues")
+    groups.add_argument(
+        "--with-groups",
+        action="store_true",
+        help="restore groups and queues even if they may skip work after --until, or repeat work after --as",
+    )
     add_expiry_choices(verb, lifted="retention limits and expiry times")
     add_skip_damaged(verb)
     verb.add_argument(
@@ -109,7 +115,15 @@ async def restore(options: argparse.Namespace) -> int:
         backup, earlier = await chosen_backup(archive, options)
         snapshot = backup.manifest.snapshot
         skipped = _skipped_groups(backup, options)
-        asked = RestoreOptions(backup.backup_id, options.until, topics, skipped, options.replicas, settings)
+        asked = RestoreOptions(
+            backup.backup_id,
+            options.until,
+            topics,
+            skipped,
+            options.replicas,
+            settings,
+            insists_on_groups=options.with_groups,
+        )
         advice = "stop the backup service, delete the topics that this restore has created, and restore another backup"
         async with (
             held(archive, backup, earlier, complain, advice=advice) as hold,

@@ -371,7 +371,9 @@ def test_a_restore_stops_at_a_time(source, target, backups, order):
         wait_until(lambda: admin.describe_queue("q").counts.dead == 3, 5, "dead letters")
     backups.create(source)
 
-    backups.restore(target, "--until", stop)
+    refused = backups.run("restore", target, "--until", stop)
+    assert refused.code == exits.FAILED and "dropped results again: g, q." in refused.err
+    backups.restore(target, "--until", stop, "--with-groups")
     assert values(target, "t") == [b"committed before"]
     assert values(target, "batch") == [b"a" * 99]
     assert committed(target, "g") == [("batch", 1, "")]
@@ -668,7 +670,7 @@ def test_retention_deletes_the_old_records_of_a_quiet_topic(source, backups):
         put(source, "t", b"%d" % hours, timestamp_ms=round(time.time() * 1000) - hours * 3_600_000)
     backups.create(source)
     with BrokerThread(grpc=True, settings={"log.retention.check.interval.ms": 20}) as target:
-        backups.restore(target, "-c", "retention.ms=1d")
+        backups.restore(target, "-c", "retention.ms=1d", "--drop-expired")
         wait_until(lambda: values(target, "t") == [b"0"], 5, "retention")
 
 

@@ -4,6 +4,7 @@ import time
 
 import pytest
 from tests.support.clients.schema_registry import Rest, record
+from tests.unit.client.cli.commands.backup_clients import put
 
 from odradek.client.backup.location.archive import BackupError
 from odradek.client.backup.restoring.restore import Restore
@@ -54,6 +55,17 @@ def test_records_do_not_silently_meet_the_schemas_of_another_registry(new):
     assert whole.code and not one.code
     assert "registry differs" in whole.err and "registry differs" in one.err
     assert new.rest("GET /subjects") == ["other"]
+
+
+@pytest.mark.parametrize("is_same", [True, False])
+def test_records_are_refused_whose_id_names_another_schema(alone, tmp_path, is_same):
+    with BrokerThread(grpc=True) as old, BrokerThread(grpc=True) as other:
+        assert Rest(old.schema_registry_url).add("orders-value", record()) == 1
+        assert Rest(other.schema_registry_url).add("other", record() if is_same else record("a")) == 1
+        put(old, old.create_topic("orders"), b"\0\0\0\0\1")
+        assert not alone("backup", "create", str(tmp_path), "-s", old.grpc_servers).code
+        done = alone("backup", "restore", str(tmp_path), "--topic", "orders", "-s", other.grpc_servers)
+    assert bool(done.code) == ("name other schemas in this cluster (1)" in done.err) == (not is_same)
 
 
 def test_no_id_is_given_while_a_restore_is_unfinished(new, monkeypatch):

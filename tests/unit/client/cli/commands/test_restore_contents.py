@@ -28,10 +28,10 @@ def run(alone, broker, tmp_path):
     """Runs commands, and returns the last stderr. `save` and `restore` use a folder."""
     short = {"save": ["backup", "create", str(tmp_path)], "restore": ["backup", "restore", str(tmp_path)]}
 
-    def run(*lines):
+    def run(*lines, code=0):
         for first, *rest in map(str.split, lines):
             done = alone(*short.get(first, [first]), *rest, "-s", broker.grpc_servers)
-            assert not done.code, done.err
+            assert done.code == code, done.err
         return done.err
 
     return run
@@ -71,7 +71,8 @@ def test_a_trimmed_queue_gets_each_lost_message_once(broker, run, first_kept):
     run("save")
     trim(broker, "q", first_kept)
 
-    assert "q has lost records" in run("restore --topic q --as old")
+    assert "--no-groups" in run("restore --topic q --as old", code=1)
+    assert "q has lost records" in run("restore --topic q --as old --with-groups")
 
     assert len(broker.records("old")) == 100
     await_ready(broker, 99)
@@ -86,7 +87,7 @@ def test_a_queue_that_has_lost_only_finished_messages_gets_nothing(broker, run):
     put(broker, "q", b"waits")
     run("save")
     trim(broker, "q", 1)
-    run("restore --topic q --as old")
+    run("restore --topic q --as old --with-groups")
     assert work(broker, 1) == [b"waits"]
     await_ready(broker, 0)
 
