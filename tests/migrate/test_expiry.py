@@ -14,7 +14,7 @@ def old_records(source, topic):
     source.run(f"topic create {topic} -c retention.ms=-1")
     source.write(topic, "old=1", timestamp=round(time.time() - 2 * 86_400) * 1000)
     source.write(topic, "new=1")
-    source.run(f"config set topic:{topic} retention.ms=1d")
+    source.run(f"config set topic:{topic} retention.ms=1d --yes")
     source.commit(topic, topic, 0)
 
 

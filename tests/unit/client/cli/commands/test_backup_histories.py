@@ -58,9 +58,9 @@ class Site:
             keys = [one.key for one in self.node.records(topic) if not one.partition and one.key != b"z"]
             return len(keys) == len(set(keys))
 
-        self.run(f"config set topic:{topic} cleanup.policy=compact,delete")
+        self.run(f"config set topic:{topic} cleanup.policy=compact,delete --yes")
         wait_until(is_done, 20, "compaction")
-        self.run(f"config set topic:{topic} cleanup.policy={then}")
+        self.run(f"config set topic:{topic} cleanup.policy={then} --yes")
 
     def roll(self, topic="t"):
         self.write("z" * 100, topic=topic)
