@@ -10,6 +10,7 @@ from tests.aws.secured import acl, secured_broker
 from tests.support.clients.aws import aws_client
 from tests.support.processes.hosts import queue_broker
 
+from odradek.client.backup.location.archive import BackupError
 from odradek.client.backup.restoring.aws import RestoredAws
 from odradek.client.filling.calls import Calls
 from odradek.node.cli import main
@@ -273,3 +274,14 @@ def test_an_old_backup_warns_of_retention_and_can_lengthen_it():
         "60",
         "600",
     ]
+
+
+def test_a_policy_that_denies_is_not_restored_from_an_open_cluster_into_a_secured_one():
+    source = pb.ClusterSnapshot()
+    source.aws.topics.add(name="t", attributes={"Policy": '{"Statement": {"Effect": "Deny"}}'})
+    secured = pb.ClusterSnapshot(has_authorizer=True)
+    with pytest.raises(BackupError, match="the Policy of t has a statement with the Effect Deny"):
+        RestoredAws(source, secured, {})
+    assert RestoredAws(source, pb.ClusterSnapshot(), {}).rows.topics
+    source.has_authorizer = True
+    assert RestoredAws(source, secured, {}).rows.topics

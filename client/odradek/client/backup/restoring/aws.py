@@ -25,6 +25,7 @@ from odradek.proto.aws.names import (
     queue_key,
     queue_name_of_arn,
 )
+from odradek.proto.aws.restrictions import restriction_in
 from odradek.v1 import backup_service_pb2 as pb
 
 _BYTES_AT_ONCE: Final = 32 * 1024
@@ -103,6 +104,9 @@ class RestoredAws:
         )
         subscribed = {one.topic for one in self.rows.subscriptions}
         self.rows.topics.extend(one for one in saved.topics if not names or one.name in subscribed)
+        # In a backup of a cluster with ACLs, a policy had no effect either, and that backup must stay usable.
+        if target.has_authorizer and not source.has_authorizer:
+            self._refuse_restrictions()
         self.notes += self._notes_on_present(target.aws)
         if names:
             self.notes += self._notes_on_dead_letter_queues(target.aws)
@@ -130,6 +134,15 @@ class RestoredAws:
                 self._filled.add(queue.name)
             self.rows.queues.append(queue)
         return not_renamed
+
+    def _refuse_restrictions(self) -> None:
+        rows: list[pb.SqsQueueSnapshot | pb.SnsTopicSnapshot] = [*self.rows.queues, *self.rows.topics]
+        for row in rows:
+            if restriction := restriction_in(row.attributes.get("Policy", "")):
+                raise BackupError(
+                    f"the Policy of {row.name} has {restriction}, which Odradek would not enforce:"
+                    " remove it and make a new backup, or restore into a cluster without logins and remove it there"
+                )
 
     def _notes_on_present(self, target: pb.AwsSnapshot) -> Iterator[str]:
         topics = {one.name: one for one in target.topics}
