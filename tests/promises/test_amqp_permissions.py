@@ -78,7 +78,7 @@ def test_stored_data_keeps_the_rule_until_the_setting_changes(form, odradek, tmp
 def test_each_backup_brings_the_rule_of_its_cluster(odradek, tmp_path):
     unpack("release-0.4.0", tmp_path)
     with BrokerThread(settings=SECURED, grpc=True) as broker:
-        odradek(broker.grpc_servers, f"backup restore {tmp_path}/backup")
+        odradek(broker.grpc_servers, f"backup restore {tmp_path}/backup --drop-expired")
         odradek(broker.grpc_servers, GRANT)
         assert has_earlier_rule(broker, odradek)
         odradek(broker.grpc_servers, f"backup create {tmp_path}/before")
@@ -86,7 +86,7 @@ def test_each_backup_brings_the_rule_of_its_cluster(odradek, tmp_path):
         odradek(broker.grpc_servers, f"backup create {tmp_path}/after")
     for name in "before", "after":
         with BrokerThread(settings=SECURED, grpc=True) as broker:
-            said = odradek(broker.grpc_servers, f"backup restore {tmp_path}/{name}")
+            said = odradek(broker.grpc_servers, f"backup restore {tmp_path}/{name} --drop-expired")
             assert "odradek.amqp.authorization" not in said
             assert has_earlier_rule(broker, odradek) == (name == "before")
 
@@ -96,7 +96,7 @@ def test_a_restore_says_that_a_cluster_in_use_keeps_its_own_rule(odradek, tmp_pa
     unpack("release-0.4.0", tmp_path)
     with BrokerThread(settings=SECURED, grpc=True) as broker:
         odradek(broker.grpc_servers, CHANGE)
-        said = odradek(broker.grpc_servers, f"backup restore {tmp_path}/backup --dry-run")
+        said = odradek(broker.grpc_servers, f"backup restore {tmp_path}/backup --drop-expired --dry-run")
         assert "odradek config set cluster odradek.amqp.authorization=queue" in said
 
 

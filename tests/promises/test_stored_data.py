@@ -71,6 +71,11 @@ SCRAM_LOGINS = {
 }
 
 
+def restore(location, broker):
+    """The samples get older, and some of their topics have a retention time."""
+    return main(["backup", "restore", str(location), "--drop-expired", "-s", broker.grpc_servers])
+
+
 @pytest.mark.parametrize(
     "form",
     ["killed", pytest.param("stopped", marks=pytest.mark.ci), pytest.param("backup", marks=pytest.mark.ci)],
@@ -83,7 +88,7 @@ def test_the_data_of_a_release_comes_back(release, form, tmp_path, monkeypatch):
     with BrokerThread(settings=sample_data.SETTINGS | SCRAM_LOGINS, data=data, grpc=True) as broker:
         if form == "backup":
             assert main(["backup", "verify", str(tmp_path / form)]) == 0
-            assert main(["backup", "restore", str(tmp_path / form), "-s", broker.grpc_servers]) == 0
+            assert restore(tmp_path / form, broker) == 0
         if form == "stopped":  # without its snapshots, the node would just replay the Raft log
             assert all(group.snapshot_index for group in broker.broker._server._node.quorum.groups)
         sample_data.check(broker)
@@ -125,7 +130,7 @@ def test_sqs_queues_sns_topics_and_access_keys_come_back(release, form, tmp_path
         settings=settings, data=None if form == "backup" else tmp_path / form, grpc=True
     ) as broker:
         if form == "backup":
-            assert main(["backup", "restore", str(tmp_path / form), "-s", broker.grpc_servers]) == 0
+            assert restore(tmp_path / form, broker) == 0
         sample_data.check_format_22(broker)
 
 
@@ -161,7 +166,7 @@ def test_what_format_23_adds_comes_back(archive, form, tmp_path, monkeypatch):
     data = None if form == "backup" else tmp_path / form
     with BrokerThread(settings=sample_data.SETTINGS, data=data, grpc=True) as broker:
         if form == "backup":
-            assert main(["backup", "restore", str(tmp_path / form), "-s", broker.grpc_servers]) == 0
+            assert restore(tmp_path / form, broker) == 0
         sample_data.check_format_23(broker)
 
 
