@@ -107,6 +107,17 @@ async def test_a_number_in_the_file_of_another_broker_is_obeyed(cluster):
 
 
 @pytest.mark.ci
+async def test_a_topic_that_asks_for_three_replicas_is_described_with_a_minimum_of_two(cluster):
+    await cluster.start((2, 3), {})
+    async with Admin(cluster.servers[1].grpc_address) as admin:
+        for count, minimum in (2, 1), (3, 2):
+            await admin.create_topic(f"t{count}", replication_factor=count)
+            described = admin.list_configs(ConfigResource.topic(f"t{count}"), ["min.insync.replicas"])
+            assert [(one.value, one.source) async for one in described] == [(str(minimum), "default")]
+        assert [one.min_in_sync_replicas async for one in admin.list_topics(include_configs=True)] == [1, 2]
+
+
+@pytest.mark.ci
 async def test_the_schemas_are_copied_to_brokers_that_join(cluster):
     registry = Rest(cluster.servers[1].http_address)
     assert await registry.ask("POST /subjects/orders/versions", record("a")) == {"id": 1}

@@ -52,23 +52,16 @@ def has_one_rule(image: MetadataImage) -> bool:
 def topic_defaults(image: MetadataImage, config: NodeConfig) -> TopicDefaults:
     """Return what a new topic gets where its creator names nothing. `config` is the controller's."""
     of_queues = _replication(image, config)
-    of_plain = of_queues if has_one_rule(image) else DefaultReplicas(config.default_replication_factor)
-    return TopicDefaults(config.num_partitions, of_plain, of_queues)
+    of_plain = of_queues if has_one_rule(image) else config.default_replication_factor
+    return TopicDefaults(config.num_partitions, DefaultReplicas(of_plain), of_queues)
 
 
-def _replication(image: MetadataImage, config: NodeConfig) -> DefaultReplicas:
+def _replication(image: MetadataImage, config: NodeConfig) -> int:
     """Apply the rule. A number in the file of any broker counts too, whichever node is the controller."""
     if config.is_set(_FACTOR):
-        return DefaultReplicas(config.default_replication_factor)
+        return config.default_replication_factor
     of_brokers = max((broker.default_replication_factor for broker in image.brokers.values()), default=0)
-    if of_brokers > 0:
-        return DefaultReplicas(of_brokers)
-    count = safe_replica_count(image)
-    # With a minimum of one, a leader that is left alone would acknowledge messages that only its disk has.
-    # Two replicas keep that minimum, or every restart would stop the writes.
-    if count < _REPLICAS_MAX or config.is_set(_MIN_IN_SYNC) or _has_broker_with_minimum(image):
-        return DefaultReplicas(count)
-    return DefaultReplicas(count, {_MIN_IN_SYNC: "2"})
+    return of_brokers if of_brokers > 0 else safe_replica_count(image)
 
 
 def with_minimum_of_brokers(image: MetadataImage, rules: TopicRules) -> TopicRules:

@@ -88,10 +88,9 @@ class TopicOutcome:
 
 @dataclass(frozen=True, slots=True)
 class DefaultReplicas:
-    """A default replication factor, and the topic configs that go with it."""
+    """A default replication factor."""
 
     factor: int
-    configs: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,7 +99,7 @@ class TopicDefaults:
 
     num_partitions: int
     of_plain_topics: DefaultReplicas = DefaultReplicas(1)
-    of_queues: DefaultReplicas = DefaultReplicas(1)
+    queue_replicas: int = 1
     """For a queue's topic or dead-letter topic."""
 
 
@@ -295,9 +294,8 @@ def _create(
     if refusal := guards.topic_creation(image, configs.get(RESTORE_ID, "")):
         raise ItemError(refusal.error, refusal.message)
     if topic.replication_factor == -1 and not topic.assignments:
-        replication = defaults.of_queues if _is_for_queues(configs) else defaults.of_plain_topics
-        topic = replace(topic, replication_factor=replication.factor)
-        configs = {**replication.configs, **configs}
+        factor = defaults.queue_replicas if _is_for_queues(configs) else defaults.of_plain_topics.factor
+        topic = replace(topic, replication_factor=factor)
     placements = yield from _placements(image, topic, defaults, load)
     for placement, count in Counter(placements).items():
         load.add(placement, count)
