@@ -15,10 +15,11 @@ separateRoles: false
 settings:
   default.replication.factor: 3
   min.insync.replicas: 2
-  # Without `auth`, the console on port 9644 is read-only, or with `tls` refuses all calls until this is set.
+  # Without `auth`, the console on port 9644 is read-only and only for `kubectl port-forward`, until this is set.
+  # With `tls` alone, it refuses all calls.
   # read-only allows reading, read-write also changes, and "off" leaves only the metrics.
   # odradek.http.api: read-write
-  # Producers may register schemas at port 9644 although the console is read-only. With auto, they may not.
+  # Producers may register schemas at port 9644 although the console is closed to them. With auto, they may not.
   odradek.schema.registry: auto-write
 
 amqp:

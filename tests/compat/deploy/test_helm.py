@@ -210,6 +210,7 @@ def test_without_passwords_only_the_charts_pods_and_named_clients_are_admitted()
     assert not is_admitted({"app": "other"})
     assert prometheus["ports"] == [{"port": 9644}]
     assert rendered({"networkPolicy": None}) == rendered({})  # as with --reuse-values from an earlier chart
+    assert ("NetworkPolicy", "odradek") in rendered({"tls": SECURED["tls"]})
     assert ("NetworkPolicy", "odradek") not in rendered(SECURED)
 
 

@@ -87,7 +87,7 @@ async def test_settings_have_effect_and_defaults_suit_tests():
         ({"listeners": "PLAINTEXT://127.0.0.1:1"}, "use the arguments port"),
         ({"odradek.amqp.listener": "127.0.0.1:1"}, "use the argument amqp_port"),
         ({"log.dirs": "data"}, "cannot be set here"),
-        ({"retention.ms": 1}, "retention.ms is a topic setting; the broker setting is log.retention.ms"),
+        ({"retention.ms": 1}, "retention.ms is not a known setting; did you mean log.retention.ms"),
     ],
 )
 def test_wrong_settings_are_refused_before_anything_starts(settings, hint):

@@ -17,7 +17,12 @@ from odradek.common.setting_rules import warning_of_unit, without_unit
 from odradek.node.config import jvm
 from odradek.node.config.default_ports import default_port_settings
 from odradek.node.config.definitions import definition_of, is_password
-from odradek.node.config.environment import add_environment, add_jaas_file, refuse_bitnami_security
+from odradek.node.config.environment import (
+    add_environment,
+    add_jaas_file,
+    refuse_bitnami_security,
+    refuse_rabbitmq_password,
+)
 from odradek.node.config.ignored import StartupNote, notes_on_ignored
 from odradek.node.config.listeners import HTTP_LISTENER, NON_KAFKA_LISTENERS, ListenerConfig, parse_address
 from odradek.node.config.locations import GivenSetting, hints, with_locations
@@ -106,6 +111,7 @@ def load_config(
             jvm.refuse_revocation(properties)
         _check_locale(config)
         refuse_bitnami_security([one.protocol for one in config.listeners], environ)
+        refuse_rabbitmq_password(config, environ)
     except ConfigError as error:
         raise ConfigError(with_locations(str(error), given)) from error
     on_names = notes_on_ignored(settings, listeners)

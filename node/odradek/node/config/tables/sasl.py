@@ -19,8 +19,9 @@ ROWS = (
     Row("odradek.sasl.jaas.file", "STRING", None, "", SUPPORTED,
         doc="Path of a JAAS file whose section `KafkaServer` holds the node's SASL credentials."),
     Row("odradek.scram.recovery.users", "PASSWORD", None, "", SUPPORTED,
-        doc="Users whose passwords a controller resets at every start, in the format of odradek.scram.users. Use"
-        " this setting to regain access after losing a password."),
+        doc="Users whose passwords a controller resets at its start, in the format of odradek.scram.users. Use"
+        " this setting to regain access after losing a password. Once you have replaced such a password, the"
+        " controller refuses to start with it."),
     Row("odradek.scram.users", "PASSWORD", None, "", SUPPORTED,
         doc="The first users of a new cluster. Once the cluster has had any SCRAM user, it ignores this setting."
         " Write each as `SCRAM-SHA-256=[name=NAME,password=PASSWORD]`, separated by commas."),
