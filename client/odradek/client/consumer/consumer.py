@@ -18,7 +18,8 @@ from typing import Any, Final, Generic, Self, TypeAlias, TypedDict, Unpack
 
 from odradek.client.connection.cluster import DEFAULT_CLIENT_ID, ClusterConnection
 from odradek.client.consumer.config import TOPICS_ARE_A_LIST, ConsumerConfig
-from odradek.client.consumer.exactly_once import ExactlyOnceState
+from odradek.client.consumer.exactly_once import ExactlyOnceState, OffsetClaim
+from odradek.client.consumer.polled import PolledRecords
 from odradek.client.consumer.state import ConsumerState, RebalanceEvent
 from odradek.client.consumer.stream import ConsumeStream
 from odradek.client.errors import (
@@ -118,8 +119,8 @@ class Consumer(Generic[V, K]):
       partition. "earliest" starts at the oldest record, and "latest" reads only new records. With "none", the consumer
       raises OffsetOutOfRangeError instead. The group stores where "latest" starts, even without `auto_commit`. The
       consumer logs a warning when it leaves an offset that is outside the partition.
-    * `auto_commit` (True): the consumer acknowledges (marks as processed) the records that it has returned. It does so
-      when you ask for more records, or leave the `async with` block without an exception. With False, call
+    * `auto_commit` (True): the consumer acknowledges (marks as processed) the records that your loop has reached. It
+      does so when you ask for more records, or leave the `async with` block without an exception. With False, call
       `acknowledge` or `commit` yourself. Use False if other tasks or threads process the records, because a crash could
       otherwise skip unfinished records.
     * `isolation_level` ("read_committed"): the consumer skips the records of aborted transactions, and waits at the
@@ -182,6 +183,8 @@ class Consumer(Generic[V, K]):
         self._state = (ExactlyOnceState if self._config.exactly_once else ConsumerState)(self._config)
         self._loop: asyncio.AbstractEventLoop | None = None
         self._turn_ends_ms = 0
+        self._polled: PolledRecords | None = None
+        """What the latest `poll` returned, if the consumer can commit."""
         self._rebalance_timers: dict[Callable[[], None], asyncio.TimerHandle] = {}
         self._reading_task: asyncio.Task[Any] | None = None
         self._works_in_background = "rebalance_timeout_ms" in settings
@@ -200,6 +203,8 @@ class Consumer(Generic[V, K]):
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         if kind is None and self._config.auto_commit:
+            if self._polled is not None:
+                self._state.put_back(self._polled.unreached())
             self._state.acknowledge_handed(steady_ms())
         await self.close()
 
@@ -267,6 +272,10 @@ class Consumer(Generic[V, K]):
     async def poll(self, max_records: int = 500, timeout_ms: int = 1000) -> list[ConsumerRecord[V, K]]:
         """Return up to `max_records` records, or an empty list if no record arrives within `timeout_ms`.
 
+        If you leave your loop over the list early, a consumer with a group commits only the records that the loop has
+        reached, and the next call returns the others again. Leaving the `async with` block commits no record of a list
+        that you have not gone through.
+
         Raises DeserializationError for a record that cannot be decoded. The next call continues after that record.
         Raises another OdradekError if the consumer cannot continue."""
         if max_records < 1:
@@ -287,11 +296,21 @@ class Consumer(Generic[V, K]):
         if asyncio.get_running_loop() is not self._loop:
             check_loop(self._loop)
         now_ms = steady_ms()
+        if self._polled is not None:
+            self._put_back_left()
+            self._polled = None
         if self._config.auto_commit:
             self._state.acknowledge_handed(now_ms)
         else:
             self._reading_task = asyncio.current_task(self._loop)
         return now_ms
+
+    def _put_back_left(self) -> None:
+        """Read again the records of the latest `poll` that a loop has left, so that no commit passes them."""
+        if self._polled is not None and (left := self._polled.left_by_loop()):
+            self._polled = None
+            self._state.put_back(left)
+            self._send_due()
 
     def _take(self) -> ConsumerRecord[Any, Any] | None:
         if self._callback_error is not None:
@@ -327,7 +346,10 @@ class Consumer(Generic[V, K]):
             while len(records) < most and (more := state.take(most - len(records))):
                 records += more
         self._send_due()
-        return records
+        if not self._config.can_commit:
+            return records
+        self._polled = PolledRecords(records)
+        return self._polled
 
     def acknowledge(self, record: ConsumerRecord[Any, Any]) -> None:
         """Mark this record and all earlier records of its partition as processed.
@@ -353,8 +375,8 @@ class Consumer(Generic[V, K]):
         """Save the group's progress, and wait until the cluster has stored it.
 
         By default, this commits the acknowledged records. If `auto_commit` is off and you never call `acknowledge`, it
-        commits all records that the consumer has returned. To choose the offsets yourself, pass the offset of the next
-        record to read for each partition.
+        commits all records that the consumer has returned, except those that your loop over a `poll` has not reached.
+        To choose the offsets yourself, pass the offset of the next record to read for each partition.
 
         The call waits while a node restarts or the group's coordinator moves. Raises CommitFailedError if the cluster
         rejects an offset, or if the group has no coordinator for a minute. Raises InvalidRequestError if the consumer
@@ -366,7 +388,9 @@ class Consumer(Generic[V, K]):
         loop = asyncio.get_running_loop()
         begun_ms = steady_ms()
         promise: asyncio.Future[None] = loop.create_future()
-        wanted = self._state.commit(offsets, promise)
+        polled = self._polled
+        unreached = () if polled is None else polled.ahead_of_loop() or polled.left_by_loop()
+        wanted = self._state.commit(offsets, promise, unreached)
         while True:
             self._send_due()
             try:
@@ -389,7 +413,7 @@ class Consumer(Generic[V, K]):
         """
         self._check_open()
         state, promise = self._exactly_once(), asyncio.get_running_loop().create_future()
-        claim, is_committed = state.claim(), False
+        claim, is_committed = self._claim(), False
         try:
             state.transact(claim, records, promise)
             self._send_due()
@@ -403,6 +427,17 @@ class Consumer(Generic[V, K]):
         if not isinstance(self._state, ExactlyOnceState):
             raise ValueError("a transaction needs a consumer with exactly_once=True")
         return self._state
+
+    def _claim(self) -> OffsetClaim | None:
+        """Return the offsets for a transaction to commit: those of the records that the program has reached."""
+        if self._polled is not None and self._polled.ahead_of_loop():
+            self._settle(is_committed=False)
+            raise RuntimeError(
+                "a transaction inside the loop over a poll would commit the records that are still ahead: "
+                "put the loop inside the transaction, or poll with max_records=1"
+            )
+        self._put_back_left()
+        return self._exactly_once().claim()
 
     def _settle(self, *, is_committed: bool) -> None:
         if self._exactly_once().settle(is_committed=is_committed) and self._stream is not None:

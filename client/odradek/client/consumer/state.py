@@ -133,10 +133,24 @@ class ConsumerState:
 
     def put_back(self, records: Sequence[ConsumerRecord[Any, Any]]) -> None:
         """Rewind to the first of `records`, which were taken last but did not reach the program."""
-        for tp, offset in {record.topic_partition: record.offset for record in reversed(records)}.items():
-            if (progress := self._partitions.get(tp)) is not None and progress.seek is None:
-                progress.position = self._handed[progress] = offset
-                self._seek(progress, Position.at(offset))
+        for progress, offset in self._first_unfinished(records).items():
+            progress.position = self._handed[progress] = offset
+            self._seek(progress, Position.at(offset))
+
+    def _first_unfinished(
+        self, records: Sequence[ConsumerRecord[Any, Any]]
+    ) -> dict[TopicPartitionState, int]:
+        """Return the lowest offset of `records` in each partition, unless a seek, a rebalance or an acknowledgement
+        has outdated them."""
+        firsts: dict[TopicPartitionState, int] = {}
+        for record in records:
+            progress = self._partitions.get(record.topic_partition)
+            if progress is None:
+                continue
+            end = firsts.get(progress, self._handed.get(progress, 0))
+            if (progress.acknowledged or 0) <= record.offset < end:
+                firsts[progress] = record.offset
+        return firsts
 
     def is_finished(self, *, wants_more: bool) -> bool:
         """Return whether the program has finished its records of the revoked partitions. `wants_more`: it polls."""
@@ -188,15 +202,22 @@ class ConsumerState:
             self._unsent_since_ms = now_ms
 
     def commit(
-        self, offsets: Mapping[TopicPartition, int] | None, promise: Future[Any]
+        self,
+        offsets: Mapping[TopicPartition, int] | None,
+        promise: Future[Any],
+        unreached: Sequence[ConsumerRecord[Any, Any]] = (),
     ) -> dict[TopicPartition, int]:
         """Queue a commit of `offsets`; by default of the acknowledged records, or of all that were handed out if the
-        program never acknowledges. Returns the offsets. The future `promise` gets None or CommitFailedError."""
+        program never acknowledges, up to the `unreached` ones. Returns the offsets. The future `promise` gets None or
+        CommitFailedError."""
         if offsets is None:
             self._commits_handed = not self._config.auto_commit
             wanted = {
                 tp: at for tp, one in self._partitions.items() if (at := self._commit_offset(one)) is not None
             }
+            for one, first in self._first_unfinished(unreached).items():
+                if wanted.get(one.tp, 0) > first:
+                    wanted[one.tp] = first
         else:
             wanted = {
                 TopicPartition(*tp): check_int("offset", offset, -INT64_MAX, INT64_MAX)

@@ -31,6 +31,7 @@ from odradek.client.outgoing.encoding import codec_number
 from odradek.client.outgoing.promises import ListPart, Promise
 from odradek.client.outgoing.record_checks import Checked, CheckedList, HeadersOfList, RecordChecker
 from odradek.client.producer.accumulator import BatchLimits, RecordAccumulator
+from odradek.client.producer.deliveries import Delivery, UnretrievedFailures
 from odradek.client.producer.metadata import ProducerMetadata
 from odradek.client.producer.queue_topics import QueueTopics
 from odradek.client.producer.sender import Sender
@@ -106,7 +107,7 @@ class _ProducerConfig:
 
 
 class Producer(Generic[V, K]):
-    """Writes records to topics. Leaving the `async with` block waits until each record is stored or has failed.
+    """Writes records to topics. Leaving the `async with` block waits until each record is stored, or raises.
 
         async with Producer("localhost:50051") as producer:
             metadata = await producer.publish("greetings", b"hello", key=b"world")
@@ -136,7 +137,8 @@ class Producer(Generic[V, K]):
     * `security`: a `Security` with TLS settings and credentials.
 
     If the `async with` block raises an exception, the producer waits at most 5 seconds for its buffered records to be
-    stored. A producer works only on the event loop that started it, and raises RuntimeError on any other loop.
+    stored, and only logs their errors. A producer works only on the event loop that started it, and raises RuntimeError
+    on any other loop.
     """
 
     _sender: Sender | None = None
@@ -169,6 +171,7 @@ class Producer(Generic[V, K]):
         self._accumulator = RecordAccumulator(limits, self._cluster, chosen.partitioner, random)
         self._settings = chosen
         self._transactions: ProducerTransactions | None = None
+        self._unretrieved = None if chosen.transactional_id else UnretrievedFailures()
         self._is_in_transaction = False
         self._open: object = None if chosen.transactional_id else True
         """A token that identifies the open transaction (True without transactions); None while no record may be
@@ -189,7 +192,12 @@ class Producer(Generic[V, K]):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        await self.close(timeout_ms=None if kind is None else _CLOSE_AFTER_ERROR_MS)
+        if kind is None:
+            await self.close()
+            return
+        await self._close(_CLOSE_AFTER_ERROR_MS)
+        if (failure := await self._take_failure()) is not None:
+            log.warning("records were not delivered: %s", failure)
 
     def __del__(self) -> None:
         if self._sender is None or self._is_closed:
@@ -252,10 +260,12 @@ class Producer(Generic[V, K]):
         ValueError, and a record larger than the buffer raises RecordTooLargeError.
 
         The future can fail with DeliveryTimeoutError, UnknownTopicError, RecordTooLargeError, InvalidRecordError,
-        SequenceError or another OdradekError. Cancelling the future does not stop the delivery.
+        SequenceError or another OdradekError. If you do not retrieve that error, `flush` or `close` raises it.
+        Cancelling the future does not stop the delivery.
         """
         # One lookup of the running loop serves the future and the check. It is paid for every record.
-        promise: asyncio.Future[RecordMetadata] = asyncio.Future()
+        promise: Delivery[RecordMetadata] = Delivery()
+        promise.failures = self._unretrieved
         if promise.get_loop() is not self._loop and not self._is_closed:
             check_loop(self._loop)
         chosen = checked_options(options) if options else None
@@ -267,8 +277,6 @@ class Producer(Generic[V, K]):
             if chosen is not None:
                 await self._check_queue(topic, chosen)
             await self._buffer(record, promise)
-        if self._transactions is not None:  # the transaction reports a failure, so asyncio need not log it
-            promise.add_done_callback(_retrieve)
         return promise
 
     async def send_many(
@@ -294,7 +302,8 @@ class Producer(Generic[V, K]):
         """
         if not self._is_closed:
             check_loop(self._loop)
-        future: asyncio.Future[Sequence[RecordMetadata]] = asyncio.Future()
+        future: Delivery[Sequence[RecordMetadata]] = Delivery()
+        future.failures = self._unretrieved
         chosen = checked_options(options) if options else None
         listed = self._check_many(topic, values, keys, headers, partition, timestamps_ms, options=chosen)
         if tracing.is_on():
@@ -302,8 +311,6 @@ class Producer(Generic[V, K]):
                 await self._admit(span.record, chosen, ListPart.whole(span, listed[2]))
         else:
             await self._admit(listed, chosen, ListPart.whole(future, listed[2]))
-        if self._transactions is not None:
-            future.add_done_callback(_retrieve)
         return future
 
     def _span_of(self, record: R, future: Promise) -> SendSpan[R]:
@@ -467,12 +474,12 @@ class Producer(Generic[V, K]):
             raise told from (told.__cause__ if told is cause else cause)
 
     async def _commit(self, transactions: ProducerTransactions, consumer: Consumer[Any, Any] | None) -> None:
-        await self.flush()
+        await self._flush()
         if self._is_closed or self._is_ended:
             raise self._failure or ClosedError("the producer was closed before the commit")
         if self._accumulator.failure is not None:
             raise self._accumulator.failure
-        claim = None if consumer is None else consumer._exactly_once().claim()
+        claim = None if consumer is None else consumer._claim()
         if consumer is not None and claim is None:
             text = "the consumer has lost its partitions or its stream since it read the records"
             raise TransactionAbortedError("ILLEGAL_GENERATION", text, 22, True)
@@ -489,7 +496,16 @@ class Producer(Generic[V, K]):
     async def flush(self) -> None:
         """Send all buffered records now, and wait until each is stored or has failed.
 
-        `flush` does not raise delivery errors. Check the futures that `send` returned."""
+        Raises the error of the first failed `send` or `send_many` whose error you have not retrieved from its future.
+        A later `flush` or `close` raises only newer errors. In a transaction, the end of its block raises instead."""
+        await self._flush()
+        if (failure := await self._take_failure()) is not None:
+            raise failure
+
+    async def _take_failure(self) -> BaseException | None:
+        return None if self._unretrieved is None else await self._unretrieved.take()
+
+    async def _flush(self) -> None:
         if self._sender is None or self._is_closed:
             return
         check_loop(self._loop)
@@ -508,16 +524,21 @@ class Producer(Generic[V, K]):
     async def close(self, *, timeout_ms: int | None = None) -> None:
         """Deliver the buffered records, for at most `timeout_ms` (None: without a limit), and close.
 
-        Records that are not acknowledged by then fail with ClosedError, although they may have been written. `close`
-        does not raise delivery errors, so check the futures that `send` returned.
+        Records that are not acknowledged by then fail with ClosedError, although they may have been written. Like
+        `flush`, `close` raises the first error that you have not retrieved. The producer is closed all the same.
         """
+        await self._close(timeout_ms)
+        if (failure := await self._take_failure()) is not None:
+            raise failure
+
+    async def _close(self, timeout_ms: int | None) -> None:
         if self._is_ended:
             return
         check_loop(self._loop)
         self._is_ended = True
         try:
             async with TimeLimit(None if timeout_ms is None else timeout_ms / 1000):
-                await self.flush()
+                await self._flush()
         except TimeoutError:
             pass
         finally:
@@ -583,8 +604,3 @@ class Producer(Generic[V, K]):
 
 def _misuse(message: str) -> InvalidRequestError:
     return InvalidRequestError("INVALID_TXN_STATE", message, 48)
-
-
-def _retrieve(promise: asyncio.Future[Any]) -> None:
-    if not promise.cancelled():
-        promise.exception()

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import threading
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -41,6 +42,8 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
             self._callbacks[kind] = callback and partial(self._hand_over, callback)
         self._due: Callable[[], object] | None = None
         self.called_back = asyncio.Event()
+        self._holder: threading.Thread | None = None
+        """The thread whose records the next read acknowledges."""
 
     async def _hand_over(self, callback: consumer.Callback, partitions: Sequence[TopicPartition]) -> None:
         self._due = partial(callback, partitions)
@@ -48,8 +51,10 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
         self._wake_waiting()
         await self.called_back.wait()
 
-    async def read(self, taken: _Taken, max_records: int, deadline_ms: int) -> None:
+    async def read(self, taken: _Taken, max_records: int, deadline_ms: int, thread: threading.Thread) -> None:
         """Poll into `taken` until there are records, a callback is due, or the deadline has passed."""
+        if self._config.auto_commit and self._config.can_commit:
+            self._check_thread(thread)
         taken.records = await self.poll(max_records, 0)
         while not taken.records and self._due is None and (left_ms := deadline_ms - steady_ms()) > 0:
             if self._is_stopped:
@@ -58,6 +63,16 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
             self._check_open()
             taken.records = self._take_many(max_records)
         taken.callback, self._due = self._due, None
+        if not taken.records:
+            self._holder = None
+
+    def _check_thread(self, thread: threading.Thread) -> None:
+        if self._holder is not None and self._holder is not thread and self._holder.is_alive():
+            raise RuntimeError(
+                f"thread {self._holder.name} reads from this consumer, and a second thread would commit its "
+                "unfinished records: give each thread its own Consumer, or pass auto_commit=False"
+            )
+        self._holder = thread
 
     def put_back(self, taken: _Taken) -> None:
         self._state.put_back(taken.records)
@@ -68,9 +83,9 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
 class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
     """The blocking form of `odradek.client.Consumer`. Use it in a `with` block and a `for` loop.
 
-    Give each thread its own consumer. In a shared consumer, one thread can mark records as processed that another
-    thread has not finished, so a crash would skip those records. Call `stop` from a signal handler or another thread to
-    end the loop.
+    Give each thread its own consumer. With a group and `auto_commit`, reading raises RuntimeError while another thread
+    has records, because it would mark those as processed. Call `stop` from a signal handler or another thread to end
+    the loop.
 
     `on_assigned` and `on_revoked` must be plain functions, and run in the thread that reads. Deserializers run in a
     background thread, and must not block.
@@ -103,7 +118,9 @@ class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
         while True:
             taken = _Taken()
             try:
-                background.run(partial(client.read, taken, max_records, deadline_ms))
+                background.run(
+                    partial(client.read, taken, max_records, deadline_ms, threading.current_thread())
+                )
             except BaseException:
                 background.loop.call_soon_threadsafe(client.put_back, taken)
                 raise

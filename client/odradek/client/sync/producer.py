@@ -42,17 +42,18 @@ class _Delivery(Future[T]):
     Threads wait on a separate lock, because Ctrl-C or a signal handler can leave the Future's own lock held, which
     would block the event loop when it completes the future."""
 
-    def __init__(self, report: Callable[[BaseException | None], None] | None) -> None:
+    def __init__(self, report: Callable[[_Delivery[Any]], None] | None) -> None:
         super().__init__()
         self.set_running_or_notify_cancel()  # a delivery cannot be cancelled
         self._report = report
+        self.is_retrieved = False
         self._pending = threading.Lock()
         self._pending.acquire()
         super().add_done_callback(_Delivery._on_done)  # type: ignore[arg-type]
 
     def _on_done(self) -> None:
         if self._report is not None:
-            self._report(self._exception)
+            self._report(self)
         self._pending.release()
 
     def _wait(self, timeout: float | None) -> None:
@@ -71,7 +72,12 @@ class _Delivery(Future[T]):
         return self._state == "FINISHED"
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
-        self._wait(timeout)
+        self.is_retrieved = True  # before the wait, or another thread's `flush` could raise the error too
+        try:
+            self._wait(timeout)
+        except BaseException:
+            self.is_retrieved = False
+            raise
         return self._exception
 
     def result(self, timeout: float | None = None) -> T:
@@ -174,9 +180,9 @@ class _QueueProducer(producer.Producer[Any, Any]):
                 except Exception as error:  # fail this record, and continue with the others
                     future.set_exception(error)
 
-    async def flush(self) -> None:
+    async def _flush(self) -> None:
         await self.drain()
-        await super().flush()
+        await super()._flush()
 
     async def _end(self, consumer: Any, error: BaseException | None) -> None:
         """End the transaction, after moving the queued records into it."""
@@ -191,14 +197,17 @@ class _QueueProducer(producer.Producer[Any, Any]):
         finally:
             await self.drain()  # after an abort this fails them, before the next transaction begins
 
-    async def close(self, *, timeout_ms: int | None = None) -> None:
+    async def _close(self, timeout_ms: int | None) -> None:
         try:
-            await super().close(timeout_ms=timeout_ms)
+            await super()._close(timeout_ms)
         finally:
             await self.drain()  # fails the records that are left
 
-    def _report(self, error: BaseException | None) -> None:
-        """Log a failed delivery, but not the same error twice in a row. Unlike asyncio's, these futures log nothing."""
+    def _report(self, delivery: _Delivery[Any]) -> None:
+        """Note a failed delivery for `flush` and `close`. Log it too, but not the same error twice in a row."""
+        error = delivery._exception
+        if error is not None and self._unretrieved is not None:
+            self._unretrieved.add(delivery)
         text = str(error or "")
         if text and text != self._reported:
             log.warning("records were not delivered: %s", text)
@@ -234,7 +243,8 @@ class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
     ) -> Future[RecordMetadata]:
         """Buffer a record, and return a future for its delivery. Waits only while the buffer is full.
 
-        A wrong argument raises here. A failed delivery is the error of the future, and a warning in the log.
+        A wrong argument raises here. A failed delivery is the error of the future, and a warning in the log. If you do
+        not retrieve that error, `flush` or `close` raises it.
         """
         background = self._with_room()
         return self._client.put(
@@ -298,11 +308,14 @@ class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
         self._run(lambda client: client._end(inner, None))
 
     def flush(self) -> None:
-        """Send all buffered records at once, and wait until each is acknowledged or has failed."""
+        """Send all buffered records at once, and wait until each is acknowledged or has failed.
+
+        Raises the first error of a `send` or `send_many` that you have not retrieved from its future."""
         self._run(_QueueProducer.flush)
 
     def close(self, *, timeout_ms: int | None = None) -> None:
-        """Deliver the buffered records, for at most `timeout_ms` (None: without a limit), and close."""
+        """Deliver the buffered records, for at most `timeout_ms` (None: without a limit), and close. Raises as
+        `flush` does."""
         self._close(lambda client: client.close(timeout_ms=timeout_ms))
 
     @property

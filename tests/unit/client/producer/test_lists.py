@@ -93,7 +93,8 @@ async def test_a_list_that_waits_for_room_is_not_sent_if_cancelled_and_close_fai
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(producer.send_many("t", [b"b"] * 3), 0.01)
     assert producer.buffered_bytes == 3 * 25
-    await producer.close(timeout_ms=0)
+    with pytest.raises(SendFailedError):
+        await producer.close(timeout_ms=0)
     assert [type(one) for one in buffered.exception().failed.values()] == [ClosedError] * 3
 
 

@@ -309,7 +309,8 @@ def test_a_producer_that_is_not_closed_says_what_that_costs(deaf, caplog):
         producer.start()
         await producer.send("t", b"lost")
         if to_close:
-            await producer.close(timeout_ms=0)
+            with pytest.raises(ClosedError):
+                await producer.close(timeout_ms=0)
 
     gc.collect()  # of earlier tests
     caplog.clear()
@@ -354,7 +355,8 @@ async def test_closing_in_haste_tells_who_was_left():
         producer.start()
         log.refusals = ["NOT_ENOUGH_REPLICAS"] * 1000
         promise = await producer.send("t", b"0")
-        await producer.close(timeout_ms=50)
+        with pytest.raises(ClosedError):
+            await producer.close(timeout_ms=50)
         with pytest.raises(ClosedError):
             await promise
         with pytest.raises(ClosedError):
@@ -369,7 +371,8 @@ async def test_who_waits_for_room_hears_of_the_end():
         log.refusals = ["NOT_ENOUGH_REPLICAS"] * 1000
         promise = await producer.send("t", b"x" * 100)
         waiting = asyncio.create_task(producer.send("t", b"y" * 100))
-        await producer.close(timeout_ms=50)
+        with pytest.raises(ClosedError):
+            await producer.close(timeout_ms=50)
         with pytest.raises(ClosedError):
             await waiting
         assert isinstance(promise.exception(), ClosedError)

@@ -298,9 +298,9 @@ async def test_transact_goes_on_where_the_committed_offsets_say(broker, when):
 )
 async def test_every_way_to_commit_reaches_the_end_behind_markers(broker, way):
     await fill(broker)
-    settings = {"group_id": "g", "isolation_level": "read_committed", "auto_commit": way == "auto_commit"}
+    settings = {"group_id": "g", "auto_commit": way == "auto_commit"}
     async with broker.consumer("in", **settings) as consumer:
-        records = await consumer.poll(timeout_ms=10_000)
+        records = list(await consumer.poll(timeout_ms=10_000))
         if way == "acknowledge":
             consumer.acknowledge(records[-1])
         elif way == "commit":

@@ -27,6 +27,21 @@ def test_a_group_continues_behind_the_last_finished_record(broker):
         assert next(third).value == 3
 
 
+def test_a_loop_over_a_poll_that_is_left_early_commits_only_what_it_has_reached(broker):
+    for first in 0, 10:
+        with broker.consumer("t", group_id="g") as consumer:
+            reached = itertools.islice(consumer.poll(timeout_ms=10_000), 10)
+            assert [record.offset for record in reached] == list(range(first, first + 10))
+
+
+def test_a_second_thread_cannot_commit_the_records_of_the_first(broker):
+    with broker.consumer("t", group_id="g") as consumer, ThreadPoolExecutor(1) as pool:
+        next(consumer)
+        with pytest.raises(RuntimeError, match="give each thread its own Consumer"):
+            pool.submit(consumer.poll).result()
+        assert next(consumer).offset == 1
+
+
 def test_threads_get_each_record_once_and_close_ends_them(broker):
     def read(_):
         found = []

@@ -6,7 +6,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from odradek.client import ClosedError, InvalidRecordError, UnknownTopicError, json_serializer
+from odradek.client import (
+    ClosedError,
+    InvalidRecordError,
+    SendFailedError,
+    UnknownTopicError,
+    json_serializer,
+)
 
 
 @pytest.mark.ci
@@ -24,7 +30,7 @@ def test_threads_share_a_producer_and_keep_their_order(broker):
 
 
 def test_a_list_keeps_its_place_among_single_records_and_names_its_failures(broker, caplog):
-    with broker.producer() as producer:
+    with pytest.raises(SendFailedError), broker.producer() as producer:
         producer.send("t", b"a")
         whole = producer.send_many("t", [b"b", b"c"])
         partly = producer.send_many("t", [b"x", b"d"], timestamps_ms=[time.time_ns(), None])
@@ -34,6 +40,17 @@ def test_a_list_keeps_its_place_among_single_records_and_names_its_failures(brok
     assert b"".join(one.value for one in broker.records("t")) == b"abcde"
 
 
+def test_flush_raises_once_and_only_what_nobody_has_retrieved(broker):
+    with broker.producer() as producer:
+        assert producer.send("t", b"", timestamp_ms=time.time_ns()).exception()
+        with pytest.raises(InvalidRecordError):
+            producer.publish("t", b"", timestamp_ms=time.time_ns())
+        producer.flush()
+        producer.send("t", b"", timestamp_ms=time.time_ns())
+        with pytest.raises(InvalidRecordError):
+            producer.flush()
+
+
 def test_a_serializer_runs_in_the_thread_of_the_caller(broker):
     with broker.producer(value_serializer=lambda _: threading.current_thread().name) as producer:
         producer.publish("t", 1)
@@ -41,7 +58,7 @@ def test_a_serializer_runs_in_the_thread_of_the_caller(broker):
 
 
 def test_wrong_records_fail_alone_and_are_logged(broker, caplog):
-    with broker.producer(linger_ms=1000) as producer:
+    with pytest.raises((InvalidRecordError, UnknownTopicError)), broker.producer(linger_ms=1000) as producer:
         with pytest.raises(TypeError, match="timestamp_ms"):
             producer.send("t", b"", timestamp_ms=1.5)
         sent = [
@@ -56,7 +73,12 @@ def test_wrong_records_fail_alone_and_are_logged(broker, caplog):
 def test_send_waits_while_the_buffer_is_full_and_close_ends_every_future(broker):
     broker.faults.fail("LogService/Produce", error="NOT_ENOUGH_REPLICAS")
     producer, sent = broker.producer(max_buffered_bytes=100_000), []
-    closing = threading.Timer(0.3, lambda: producer.close(timeout_ms=1))
+
+    def close():
+        with pytest.raises(ClosedError):
+            producer.close(timeout_ms=1)
+
+    closing = threading.Timer(0.3, close)
     closing.start()
     with pytest.raises(ClosedError):
         while len(sent) < 100:
