@@ -6,7 +6,7 @@ import shutil
 import time
 from functools import cache, partial
 
-from tests.bench import grpc_load, kafka_load
+from tests.bench import grpc_load, kafka_load, old_records
 from tests.bench.definitions import KAFKA, Line, Load, Runs, Scenario
 from tests.bench.stage import PATIENCE_S, output_of
 from tests.support.clients import wire
@@ -35,6 +35,10 @@ def _bulk(name, words, size, times):
         Line("Broker CPU time", "s/GB", 1),
     )
     return Load(f"produce-{name}", partial(kafka_load.bulk, size=size, consume=True), lines)
+
+
+def _old(name, words, unit, read, **options):
+    return Load(f"old-{name}", partial(read, **options), [Line(words, unit)], [], Runs.COLD)
 
 
 def _fetches(megabytes):
@@ -230,6 +234,14 @@ LATENCY = [
     ),
 ]
 BULK = [_bulk("100", "100 B", 100, 0.85), _bulk("1k", "1 KiB", 1024, 1), _fetches(10), _fetches(1)]
+_KCAT = old_records.with_kcat
+_UNDECODED = partial(old_records.without_decoding, in_a_batch=150, records=5_000_000)
+OLD_RECORDS = [
+    _old("batches", "kcat, 150 records in a batch", "records/s", _KCAT, in_a_batch=150, records=5_000_000),
+    _old("single", "kcat, one record in a batch", "records/s", _KCAT, in_a_batch=1, records=400_000),
+    _old("disk", "Fetch without decoding, from the disk", "MB/s", _UNDECODED, is_cached=False),
+    _old("cached", "Fetch without decoding, from the page cache", "MB/s", _UNDECODED, is_cached=True),
+]
 MANY_PARTITIONS = [
     Load(
         "partitions-create",
@@ -324,6 +336,7 @@ _PROMPT = kafka_load.BULK_PROPERTIES | kafka_load.PROMPT_GROUPS
 SCENARIOS = [
     Scenario("Small requests and latency", SMALL_REQUESTS + LATENCY),
     Scenario("Bulk records", BULK, properties=_PROMPT),
+    Scenario("The first read of old records", OLD_RECORDS),
     Scenario("10,000 partitions", MANY_PARTITIONS),
     Scenario("Start and memory", START),
     Scenario("gRPC and the Python client", GRPC, properties=_PROMPT),
