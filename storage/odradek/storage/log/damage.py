@@ -9,8 +9,8 @@ left, and reports the first lost offset (`PartitionLog.damaged_offset`). The cas
 * The log's directory is missing: the checkpoint files still name it. The log is empty.
 * The log's directory names another topic id, which may be corrupt. It is set aside, and the log is empty.
 * Bytes below the recovery point are corrupt: after a crash, the newest 64 MiB of each log directory are checked.
-* Other bytes are corrupt or missing: a read finds no batch, batches out of order (`batch_order`) or a wrong checksum
-  (`checksums`), or a follower rejects what it fetched. In these two cases the log keeps its files as they are.
+* Other bytes are corrupt or missing: a read finds no batch, batches out of order or a wrong checksum
+  (`batch_order`), or a follower rejects what it fetched. In these two cases the log keeps its files as they are.
 * Indexes, leader epochs or producer snapshots are missing or contradict the batches, or the topic id is missing or
   unreadable: they are rebuilt.
 

@@ -26,7 +26,6 @@ from odradek.storage.directory.log_dir import LogDirectory
 from odradek.storage.disk.port import DiskError, File, MissingFileError, NotCachedError
 from odradek.storage.segment.batch_order import BatchOrder
 from odradek.storage.segment.batch_positions import PREFIX_SIZE, measure
-from odradek.storage.segment.checksums import BatchChecksums
 from odradek.storage.segment.segments import Segments
 
 _WARMED_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -47,7 +46,6 @@ class Region:
     """
 
     __slots__ = (
-        "_checksums",
         "_end",
         "_generation",
         "_has_waited",
@@ -81,8 +79,8 @@ class Region:
         self._position = positions.start
         self._stop = positions.stop
         self._end = segment.size  # fixed now for the order check, because the segment may grow
-        self._order = BatchOrder(len(positions), segment.next_offset)
-        self._checksums = None if segment.trusted.covers(self._start, self._stop) else BatchChecksums()
+        is_trusted = segment.trusted.covers(self._start, self._stop)
+        self._order = BatchOrder(len(positions), segment.next_offset, verifies=not is_trusted)
         self._skips_empty = skips_empty
         self._has_waited = False
         self.is_committed = min(end_offset, segment.next_offset) <= high_watermark
@@ -99,7 +97,7 @@ class Region:
         """
         segment = self._segment
         at = self._position
-        if segment.is_irregular and self._checksums is not None:
+        if segment.is_irregular and self._order.verifies:
             self._stop = at
             return True
         if not segment.is_irregular and not (self._skips_empty and has_gaps):
@@ -175,7 +173,7 @@ class Region:
             return 0
         until = self._position + size
         while stop - order.left < until:
-            at = stop - order.left if self._checksums else order.skip_large(file.pread, stop, until)
+            at = stop - order.left if order.verifies else order.skip_large(file.pread, stop, until)
             count = min(order.left, _CHECKED_BYTES, max(1, until - at))
             self._check(file.pread(at, min(count + PREFIX_SIZE, self._end - at)), count)
         return file.send(socket, self._position, size)
@@ -183,13 +181,11 @@ class Region:
     def _check(self, data: bytes, size: int) -> None:
         """Check the next `size` bytes, before any of them is sent. Raises RegionGoneError."""
         order = self._order
-        checksums = self._checksums
         segment = self._segment
-        is_in_order = order.take(data, size) and not (order.empty and self._skips_empty)
-        if not is_in_order or (checksums and not checksums.take(data, size)):
+        if not order.take(data, size) or (order.empty and self._skips_empty):
             segment.is_irregular = True
             raise RegionGoneError(f"{segment.log_path} has batches that cannot be sent as they are")
-        if checksums and not order.left:
+        if order.verifies and not order.left:
             segment.trusted.add(self._start, self._stop, segment.size)
 
     def _read(self, position: int, size: int, may_block: bool) -> bytes:

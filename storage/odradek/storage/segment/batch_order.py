@@ -1,34 +1,49 @@
-"""Checks that the batches of a read follow each other, which detects corruption of the fields outside the CRC.
+"""Checks that the batches of a read follow each other and, unless they are trusted (`trusted_bytes`), their CRCs.
 
-The CRC covers neither base offset, length, magic nor leader epoch, and some clients do not check it at all. So a batch
-is served only if the next one begins where it ends, in bytes and in offsets, and has no lower epoch. One changed field
-breaks that order. The module `log/damage` then finds out which batch is wrong.
+The CRC covers neither base offset, length, magic nor leader epoch. So a batch is served only if the next one begins
+where it ends, in bytes and in offsets, and has no lower epoch. One changed field breaks that order. The module
+`log/damage` then finds out which batch is wrong. One loop makes both checks, because a second would cost more than the
+CRC of a small batch.
 """
 
 from __future__ import annotations
 
 import struct
-from typing import Final
+from typing import Final, NamedTuple
 
-from odradek.proto.kafka.record_batch import LOG_OVERHEAD, MAGIC, MIN_BATCH_LENGTH
+import google_crc32c
+
+from odradek.proto.kafka.record_batch import LOG_OVERHEAD, MAGIC, MIN_BATCH_LENGTH, OFFSET_OF_ATTRIBUTES
 from odradek.proto.kafka.schema import Buffer
 from odradek.storage.segment.batch_positions import PREFIX_SIZE, Read
 
-_FIELDS: Final = struct.Struct(">qiiB6xi")
-"""The header fields that are checked: base offset, batch length, leader epoch, magic and last offset delta."""
+_FIELDS: Final = struct.Struct(">qiiBI2xi")
+"""The header fields that are checked: base offset, batch length, leader epoch, magic, CRC and last offset delta."""
 _LARGE_BYTES: Final = 8 * 1024
 """From this batch size on, a system call for each header is cheaper than reading the records between the headers."""
+
+
+class _CutBatch(NamedTuple):
+    """A batch whose CRC is computed up to the end of a piece."""
+
+    stored_crc: int
+    crc: int
+    start: int
+    """Where the next piece goes on with bytes that the CRC covers. It is 0 unless the header was cut."""
 
 
 class BatchOrder:
     """Checks that the batches of one read, fed in pieces, are contiguous in bytes and offsets, with no falling epoch.
 
-    `size` is the length of the read, and `end_offset` the offset at which the segment ends.
+    `size` is the length of the read, and `end_offset` the offset at which the segment ends. If it `verifies`, it
+    also checks each CRC. All of the read must then pass `take`, as `bytes`.
     """
 
-    __slots__ = ("_at", "_end_offset", "_epoch", "_offset", "empty", "left")
+    __slots__ = ("_at", "_cut", "_end_offset", "_epoch", "_offset", "empty", "left", "verifies")
 
-    def __init__(self, size: int, end_offset: int) -> None:
+    def __init__(self, size: int, end_offset: int, verifies: bool = False) -> None:
+        self.verifies = verifies
+        self._cut: _CutBatch | None = None
         self.left = size
         """The bytes of the read that were not checked yet."""
         self.empty: list[int] = []
@@ -39,17 +54,21 @@ class BatchOrder:
         self._epoch = -1
 
     def take(self, data: Buffer, size: int) -> bool:
-        """Return whether the next `size` bytes are in order. `data` also has the header after them, if there is one."""
+        """Return whether the next `size` bytes are right. `data` also has the header after them, if there is one."""
         unpack = _FIELDS.unpack_from
+        crc32c = google_crc32c.value
+        verifies = self.verifies
         at = self._at
         offset = self._offset
         epoch = self._epoch
         self.left -= size
+        if self._cut is not None and not self._take_rest(self._cut, data, size):
+            return False
         try:
             if offset is None:
                 offset = unpack(data, 0)[0]
             while at < size:
-                base, length, own_epoch, magic, delta = unpack(data, at)
+                base, length, own_epoch, magic, crc, delta = unpack(data, at)
                 if base != offset or own_epoch < epoch or magic != MAGIC:
                     return False
                 if length <= MIN_BATCH_LENGTH:
@@ -58,7 +77,13 @@ class BatchOrder:
                     self.empty.append(at)
                 offset = base + delta + 1
                 epoch = own_epoch
+                start = at + OFFSET_OF_ATTRIBUTES
                 at += length + LOG_OVERHEAD
+                if verifies:
+                    if at > size:
+                        self._cut = _CutBatch(crc, crc32c(data[start:size]), max(start - size, 0))
+                    elif crc32c(data[start:at]) != crc:
+                        return False
             self._at = at - size
             self._offset = offset
             self._epoch = epoch
@@ -67,6 +92,15 @@ class BatchOrder:
         except struct.error:  # the file ends inside a header
             return False
         return self._is_next(data, size)
+
+    def _take_rest(self, cut: _CutBatch, data: Buffer, size: int) -> bool:
+        """Go on with the CRC of a batch that has begun in an earlier piece. Returns False if it ends and is wrong."""
+        crc = google_crc32c.extend(cut.crc, data[cut.start : min(self._at, size)])
+        if self._at > size:
+            self._cut = _CutBatch(cut.stored_crc, crc, max(cut.start - size, 0))
+            return True
+        self._cut = None
+        return bool(crc == cut.stored_crc)
 
     def skip_large(self, pread: Read, stop: int, until: int) -> int:
         """Pass over large batches that are in order, reading only their headers. The read ends at the position `stop`.
@@ -77,7 +111,7 @@ class BatchOrder:
         offset = self._offset
         epoch = self._epoch
         while at < until and stop - at >= _LARGE_BYTES and len(data := pread(at, PREFIX_SIZE)) == PREFIX_SIZE:
-            base, length, own_epoch, magic, delta = _FIELDS.unpack(data)
+            base, length, own_epoch, magic, _, delta = _FIELDS.unpack(data)
             if (base != offset and offset is not None) or own_epoch < epoch or magic != MAGIC:
                 break
             if not _LARGE_BYTES <= length + LOG_OVERHEAD <= stop - at:
@@ -100,5 +134,5 @@ class BatchOrder:
     def _is_next(self, data: Buffer, at: int) -> bool:
         if len(data) - at < _FIELDS.size:
             return len(data) == at and self._offset == self._end_offset
-        base, _, epoch, _, _ = _FIELDS.unpack_from(data, at)
+        base, _, epoch, _, _, _ = _FIELDS.unpack_from(data, at)
         return bool(base == self._offset and epoch >= self._epoch)

@@ -6,7 +6,7 @@ The data file holds batches as they were sent. To find the batch with an offset,
 3. the sparse index: headers are read from its entry on, for at most `index_interval_bytes` and one batch.
 
 A segment that is not used has no open file, and `size` and `max_timestamp` of a closed one are read when needed.
-An entry of an index file is checked before it is trusted (`index_checks`), and so is a batch (`checksums`).
+An entry of an index file is checked before it is trusted (`index_checks`), and so is a batch (`batch_order`).
 `segments.must_roll` decides when a segment is full, `batch_validator` and `recovery` what is valid.
 `append_all`, `locate` and `read` are the core of this module. Source: Kafka's LogSegment.
 """
@@ -44,7 +44,6 @@ from odradek.storage.disk.port import (
 from odradek.storage.segment import batch_positions
 from odradek.storage.segment.batch_order import BatchOrder
 from odradek.storage.segment.batch_positions import PREFIX_SIZE, WALK_BYTES, Read, measure
-from odradek.storage.segment.checksums import BatchChecksums, TrustedBytes
 from odradek.storage.segment.gaps import without_empty
 from odradek.storage.segment.index_checks import do_ends_match, is_false_time, is_newer, is_true_position
 from odradek.storage.segment.offset_index import ENTRY_SIZE as OFFSET_ENTRY_SIZE
@@ -52,6 +51,7 @@ from odradek.storage.segment.offset_index import OffsetIndex
 from odradek.storage.segment.tail import MAX_BATCHES, Tail
 from odradek.storage.segment.time_index import ENTRY_SIZE as TIME_ENTRY_SIZE
 from odradek.storage.segment.time_index import TimeIndex
+from odradek.storage.segment.trusted_bytes import TrustedBytes
 from odradek.storage.segment.weight import SegmentWeight
 
 MAX_RELATIVE_OFFSET: Final = 0x7FFFFFFF
@@ -631,10 +631,7 @@ class Segment:
             data = pread(position, min(stop + PREFIX_SIZE, size) - position)
         except NotCachedError:
             raise NotCachedError(self.log_path, position, max(stop - position, 0) + PREFIX_SIZE) from None
-        batches = self._checked(data, offset, position, stop, skips_empty)
-        if verifies and position < self.trusted.followed_from:
-            self._verify(data, offset, position, stop)
-        return batches
+        return self._checked(data, offset, position, stop, skips_empty, verifies)
 
     def _position_limit(self, end_offset: int) -> int:
         """Return a position before which all batches below `end_offset` end. Outside the tail, it may be too high."""
@@ -646,29 +643,23 @@ class Segment:
         beyond = self.offsets.batch_beyond(end_offset)
         return self._size if beyond is None else beyond
 
-    def _checked(self, data: Buffer, offset: int, position: int, stop: int, skips_empty: bool) -> Buffer:
+    def _checked(
+        self, data: Buffer, offset: int, position: int, stop: int, skips_empty: bool, verifies: bool
+    ) -> Buffer:
         """Return the batches from `position` to `stop` if each begins where the one before ends. Raises DiskError.
 
-        `data` has them and the start of the next header. The CRC does not cover offsets and lengths, so a client could
-        not notice damage to them."""
+        `data` has them and the start of the next header. If it `verifies`, untrusted CRCs must be right too."""
         assert position < stop, f"nothing to check from byte {position} to {stop} of {self.path}"
         length = stop - position
-        order = BatchOrder(length, self.next_offset)
-        if not order.take(data, length):
+        verifies = verifies and not self.trusted.covers(position, stop)
+        order = BatchOrder(length, self.next_offset, verifies)
+        if not order.take(bytes(data) if verifies else data, length):
             self._hints.clear()
-            raise self._no_batch(position, offset)
+            raise CorruptSegmentError(self.log_path, f"a batch at or after offset {offset} is corrupt")
+        if verifies:
+            self.trusted.add(position, stop, self._size)
         batches = data if stop == self._size else memoryview(data)[:length]
         return without_empty(batches, order.empty) if order.empty and skips_empty else batches
-
-    def _verify(self, data: Buffer, offset: int, position: int, stop: int) -> None:
-        """Raise CorruptSegmentError if a batch from `position` to `stop` has a wrong CRC, unless they are trusted."""
-        if self.trusted.covers(position, stop):
-            return
-        if not BatchChecksums().take(bytes(data), stop - position):
-            raise CorruptSegmentError(
-                self.log_path, f"a batch at or after offset {offset} has a wrong checksum"
-            )
-        self.trusted.add(position, stop, self._size)
 
     def _end_of_last(self, pread: Read, offset: int, position: int, stop: int, end_offset: int) -> int:
         """Return where the last whole batch between `position` and `stop` ends, or where corruption begins."""

@@ -12,8 +12,8 @@ from odradek.storage.log.region import Region, RegionGoneError
 from odradek.storage.log_config import LogConfig
 from odradek.storage.partition import upkeep
 from odradek.storage.partition.fetch_reads import read_damaged_batch
+from odradek.storage.segment.batch_order import BatchOrder
 from odradek.storage.segment.batch_positions import PREFIX_SIZE
-from odradek.storage.segment.checksums import BatchChecksums
 
 VALUE = bytes(10_000)
 SIZE = len(batch(value=VALUE))
@@ -58,21 +58,24 @@ def _sent(region):
 @pytest.fixture
 def verified(monkeypatch):
     """The number of bytes in each piece that is verified."""
-    sizes, take = [], BatchChecksums.take
-    monkeypatch.setattr(
-        BatchChecksums, "take", lambda self, data, size: sizes.append(size) or take(self, data, size)
-    )
+    sizes, take = [], BatchOrder.take
+
+    def counting(order, data, size):
+        sizes.append(size * order.verifies)
+        return take(order, data, size)
+
+    monkeypatch.setattr(BatchOrder, "take", counting)
     return sizes
 
 
 def test_any_changed_bit_under_a_checksum_is_found_however_the_pieces_are_cut():
-    first, second = bytes(batch(1)), bytes(batch(2))
+    first, second = bytes(batch(1)), bytes(batch(2, base_offset=1))
     whole = first + second
 
     def is_intact(data, piece):
-        checksums = BatchChecksums()
+        order = BatchOrder(len(data), 3, verifies=True)
         return all(
-            checksums.take(data[at : at + piece + PREFIX_SIZE], min(piece, len(data) - at))
+            order.take(data[at : at + piece + PREFIX_SIZE], min(piece, len(data) - at))
             for at in range(0, len(data), piece)
         )
 
