@@ -16,7 +16,7 @@ from odradek.common.slices import Steps
 from odradek.node.config import NodeConfig
 from odradek.node.controller.partitions.elections import RulesOf, TopicRules
 from odradek.node.controller.partitions.reassignment import NewReassignment, alter_reassignments
-from odradek.node.controller.topics.topics import DefaultReplicas, TopicDefaults
+from odradek.node.controller.topics.topics import TopicDefaults
 from odradek.node.metadata.image import BrokerImage, MetadataImage, PartitionImage, ResourceType
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record
 from odradek.proto.schemas import SCHEMAS_TOPIC
@@ -53,7 +53,7 @@ def topic_defaults(image: MetadataImage, config: NodeConfig) -> TopicDefaults:
     """Return what a new topic gets where its creator names nothing. `config` is the controller's."""
     of_queues = _replication(image, config)
     of_plain = of_queues if has_one_rule(image) else config.default_replication_factor
-    return TopicDefaults(config.num_partitions, DefaultReplicas(of_plain), of_queues)
+    return TopicDefaults(config.num_partitions, of_plain, of_queues)
 
 
 def _replication(image: MetadataImage, config: NodeConfig) -> int:

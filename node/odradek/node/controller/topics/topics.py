@@ -87,18 +87,11 @@ class TopicOutcome:
 
 
 @dataclass(frozen=True, slots=True)
-class DefaultReplicas:
-    """A default replication factor."""
-
-    factor: int
-
-
-@dataclass(frozen=True, slots=True)
 class TopicDefaults:
     """What a new topic gets if its creator names no number of partitions, or no replicas."""
 
     num_partitions: int
-    of_plain_topics: DefaultReplicas = DefaultReplicas(1)
+    plain_replicas: int = 1
     queue_replicas: int = 1
     """For a queue's topic or dead-letter topic."""
 
@@ -294,7 +287,7 @@ def _create(
     if refusal := guards.topic_creation(image, configs.get(RESTORE_ID, "")):
         raise ItemError(refusal.error, refusal.message)
     if topic.replication_factor == -1 and not topic.assignments:
-        factor = defaults.queue_replicas if _is_for_queues(configs) else defaults.of_plain_topics.factor
+        factor = defaults.queue_replicas if _is_for_queues(configs) else defaults.plain_replicas
         topic = replace(topic, replication_factor=factor)
     placements = yield from _placements(image, topic, defaults, load)
     for placement, count in Counter(placements).items():

@@ -191,7 +191,7 @@ def _broker_entries(node: Node) -> list[ConfigEntry]:
     of_shards = SHARDS, OFFSETS_PARTITIONS, "transaction.state.log.num.partitions"
     actual = dict.fromkeys(of_shards, str(node.coordinators.shard_count))
     actual["odradek.cluster.id"] = node.image.cluster_id
-    actual["default.replication.factor"] = str(topic_defaults(node.image, node.config).of_plain_topics.factor)
+    actual["default.replication.factor"] = str(topic_defaults(node.image, node.config).plain_replicas)
     return [
         one._replace(value=actual[one.name]) if one.name in actual else one
         for one in broker_entries(node.node_config)
