@@ -116,7 +116,9 @@ class TopicServiceServicer:
     def CreatePartitions(self, request, context):
         """Adds partitions to a topic. Afterwards, a key's new records may go to a different partition than its old records,
         so consumers can read them out of order. Fails with NOT_FOUND for an unknown topic, and with INVALID_ARGUMENT
-        (INVALID_PARTITIONS) if `partition_count` is not higher than the current number of partitions.
+        (INVALID_PARTITIONS) if `partition_count` is not higher than the current number of partitions. Fails with
+        FAILED_PRECONDITION (POLICY_VIOLATION) for a compacted topic that has records, because new values and tombstones
+        would miss the old records of their keys.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

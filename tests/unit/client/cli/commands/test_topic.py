@@ -77,3 +77,13 @@ def test_settings_that_the_user_may_not_read_are_called_hidden(alone, monkeypatc
         added = alone("acl", "add", "User:ANONYMOUS", "--topic", "t", "--operation", "describe")
         assert added.code == exits.OK, added
         assert "settings: hidden" in alone("topic", "describe", "t").out
+
+
+def test_a_compacted_topic_gets_more_partitions_only_while_it_is_empty(odradek):
+    odradek("topic", "create", "t-table", "-p", "1", "-c", "cleanup.policy=compact")
+    assert odradek("topic", "add-partitions", "t-table", "-n", "1").code == exits.OK
+    odradek("produce", "t-table", "-k", "k", "-p", "1", "--tombstone")
+    for flags in (), ("--dry-run",):
+        refused = odradek("topic", "add-partitions", "t-table", "-n", "1", *flags)
+        assert refused.code == exits.FAILED and "is compacted and has records" in refused.err
+    assert "t-table: 2 partitions" in odradek("topic", "describe", "t-table").out

@@ -13,6 +13,7 @@ from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, invalid, refused
 from odradek.node.calls import topic_creation
 from odradek.node.calls.partition_requests import drained
+from odradek.node.gateway.admin.topic_growth import check_growth
 from odradek.node.metadata.image import (
     NO_LEADER,
     RESTORE_ID,
@@ -194,6 +195,8 @@ async def create_partitions(
     asked.topics = [
         asked.CreatePartitionsTopic(name=name, count=request.partition_count, assignments=assignments or None)
     ]
+    if not request.restore_id:  # a restore repeats what has happened to its source
+        await check_growth(call, asked.topics[0])
     (grown,) = (await call.send(asked)).results
     check(grown.error_code, grown.error_message, topic=name)
     return pb.CreatePartitionsResponse()
