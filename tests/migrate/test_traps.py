@@ -85,7 +85,7 @@ def test_the_copy_is_compacted_and_trimmed_meanwhile(move, source, target, topic
 
     source.write(topic, "gone=0", "a=1")
     source.trim(topic, 1)
-    source.run(f"topic alter-config {topic} {COMPACTED.replace('-c ', '--set ')}")
+    source.run(f"topic alter-config {topic} {COMPACTED.replace('-c ', '--set ')} --yes")
     move("copy --once")
     assert target.offsets(topic) == (1, 2)
     source.write(topic, "a=2")
@@ -181,7 +181,7 @@ def test_only_the_source_deletes_records_meanwhile(move, source, target, topic):
     source.run(f"topic create {topic} -c retention.ms=3600000")
     source.write(topic, "a=1")
     move("copy --once")
-    target.run(f"topic alter-config {topic} --set retention.ms=1")
+    target.run(f"topic alter-config {topic} --set retention.ms=1 --yes")
     target.run(f"topic create own-{topic} -c retention.ms=500")
     target.write(f"own-{topic}", "a=1")
     wait_until(lambda: target.offsets(f"own-{topic}") == (1, 1))

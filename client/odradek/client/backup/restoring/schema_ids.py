@@ -7,17 +7,19 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterable, AsyncIterator, Collection
-from typing import Any
+from typing import Any, Final
 
 from odradek.client.backup.location.archive import BackupError
 from odradek.client.backup.restoring.chunk_reader import ChunkReader
 from odradek.client.backup.restoring.schemas import used_ids
-from odradek.client.backup.saving.fetching import fetch
 from odradek.client.filling.calls import Calls
 from odradek.client.text.wording import few
 from odradek.proto.kafka.record_batch import iter_headers, iter_records
 from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.v1.backup_service_pb2 import BackupManifest, TopicSnapshot
+from odradek.v1.log_service_pb2 import FetchRequest
+
+_WAIT_MS: Final = 5000
 
 
 async def refuse_other_schemas(
@@ -46,8 +48,10 @@ async def _fetched(calls: Calls, registry: TopicSnapshot) -> AsyncIterator[bytes
     (log,) = registry.partitions
     offset = log.log_start_offset
     while offset < log.high_watermark:
-        fetched = await fetch(calls, SCHEMAS_TOPIC, 0, offset, None, waits=True)
-        if fetched is None or not fetched.record_batches:
+        request = FetchRequest(max_wait_ms=_WAIT_MS)
+        request.partitions.add(topic=SCHEMAS_TOPIC, partition=0, offset=offset)
+        (fetched,) = (await calls.send_to_leader(SCHEMAS_TOPIC, 0, request)).partitions
+        if not fetched.record_batches:
             raise BackupError("the cluster's schemas cannot be read at the moment: try again")
         yield fetched.record_batches
         offset = max(header.last_offset for _, header in iter_headers(fetched.record_batches)) + 1
