@@ -16,8 +16,8 @@ subscriber with a name first writes it to `<topic>.dlq`.
 Not guaranteed: an order between partitions. Without a name: records that are published while the subscriber does not
 run.
 
-A subscribed topic or a partition that is created while the subscriber is connected is read from its first record, even
-with "latest".
+A subscribed topic or a partition that is created after the first start is read from its first record, even with
+"latest". With a name, that includes those that are created while the subscriber does not run.
 
     async def on_order(record: ConsumerRecord) -> None:
         await mail.confirm(record.value)
@@ -63,7 +63,7 @@ class Subscriber:
     * `topics` or `topic_pattern`: a list of topics, or a regular expression that must match a whole topic name.
     * `name`: the consumer group that saves the subscriber's progress. Processes with the same name divide the records.
       A subscriber without a name saves no progress.
-    * `start`: where to start without saved progress. "latest" reads only new records, and "earliest" reads all.
+    * `start`: where to begin at the first start. "latest" skips the records that exist then, and "earliest" reads all.
     * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object. A record that cannot be
       decoded is logged and skipped. A subscriber with a `name` first copies the record to the dead-letter topic
       `<topic>.dlq`, where you can inspect it.

@@ -185,6 +185,8 @@ class OffsetToCommit(NamedTuple):
     metadata: str
 
 
+STARTED_MARK: Final = "<started>"
+"""The name, which no topic can have, of the hidden offset that `gateway/consume/first_start` gives a group."""
 START_OFFSETS_MAX: Final = 250
 """The most offsets of a commit with `is_start`, which the coordinator compares with the stored ones in one step."""
 

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from odradek.common.slices import Steps, in_order
-from odradek.node.groups.commands import CommittedOffset
+from odradek.node.groups.commands import STARTED_MARK, CommittedOffset
 from odradek.node.groups.pending import NO_TOPIC_ID
 from odradek.node.groups.records import (
     GroupMetadataRecord,
@@ -103,6 +103,8 @@ def _add_offsets(
     are_deleted: bool = False,
 ) -> Steps[None]:
     for topic in (yield from in_order(offsets)):
+        if topic == STARTED_MARK:
+            continue
         prefix, partitions = key_of(OFFSET_COMMIT, group_id, topic), offsets[topic]
         for partition in (yield from in_order(partitions)):
             key, committed = prefix + partition.to_bytes(4, signed=True), partitions[partition]

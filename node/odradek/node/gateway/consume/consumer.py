@@ -22,6 +22,7 @@ from odradek.node.gateway.consume.commits import Committer
 from odradek.node.gateway.consume.delivery import Delivery
 from odradek.node.gateway.consume.exactly_once import Transact, TransactionalCommitter
 from odradek.node.gateway.consume.fetcher import Fetcher
+from odradek.node.gateway.consume.first_start import FirstStart
 from odradek.node.gateway.consume.membership import GroupMembership
 from odradek.node.gateway.consume.new_partitions import AddedPartitions
 from odradek.node.gateway.consume.positions import PositionFinder
@@ -40,6 +41,7 @@ from odradek.node.requests.router import Router
 from odradek.node.runtime.memory_limit import MemoryLimit
 from odradek.node.security.authorization.access import Access
 from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.timestamps import LATEST
 from odradek.v1 import record_service_pb2 as pb
 
 T = TypeVar("T")
@@ -96,10 +98,11 @@ class StreamConsumer:
         self.is_exactly_once = publish is not None
         shared = router, controller, context, subscription, self.membership, self._progress
         self._commits = Committer(*shared) if publish is None else TransactionalCommitter(publish, *shared)
-        self._new_partitions = AddedPartitions(router, controller, context, subscription)
+        self._new_partitions = AddedPartitions(controller, subscription)
         self._positions = PositionFinder(
             router, controller, context, subscription, self._commits, self._new_partitions
         )
+        self._first_start = FirstStart(router, controller, context, subscription, self._positions)
         self._delivery = Delivery(
             memory, self._fetcher, self._positions, self._progress, self._commits, write, counts_bytes
         )
@@ -214,6 +217,9 @@ class StreamConsumer:
             await run(self._count_assigned())
             self._raise_failure()
             await self._assign(list(self.subscription.assigned), keeps=False)
+        elif self.membership is not None and self.subscription.offset_reset == LATEST:
+            self._raise_failure()
+            await self._unless_ending(self._first_start.store())
         while not self._is_ending:
             self._raise_failure()
             if self._outbox:
@@ -246,7 +252,6 @@ class StreamConsumer:
         if self._retry is not None:
             self._retry.cancel()
         is_committed = await self._commits.commit_all(is_last=True)
-        await self._new_partitions.close()
         if self.membership is not None:
             if leaves:
                 await self.membership.leave(reason)
@@ -256,7 +261,6 @@ class StreamConsumer:
 
     def clear(self) -> Steps[None]:
         """Free the partitions gradually, after the last `close`. Freeing 50,000 at once would block the event loop."""
-        self._new_partitions.give_up()  # a node that stops cancels `close`
         for partitions in (self._progress, self.subscription.assigned):
             while partitions:
                 partitions.popitem()

@@ -122,7 +122,7 @@ class PositionFinder:
         await run(apply())
 
     def _edge_for(self, one: ConsumeProgress) -> int:
-        """Return EARLIEST or LATEST. A partition that is younger than the stream has only new records."""
+        """Return EARLIEST or LATEST. A partition that is younger than the stream or its group has only new records."""
         if self._subscription.offset_reset == EARLIEST:
             return EARLIEST
         if self._subscription.assigned or one.out_of_range != UNKNOWN_POSITION:

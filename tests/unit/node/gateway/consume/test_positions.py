@@ -15,7 +15,6 @@ from odradek.proto.kafka.messages.offsets import OffsetCommitRequest, OffsetFetc
 from odradek.proto.kafka.messages.topics import (
     CreatePartitionsRequest,
     DeleteRecordsRequest,
-    DeleteTopicsRequest,
 )
 from odradek.v1 import record_service_pb2 as pb
 from odradek.v1.record_pb2 import Record
@@ -76,7 +75,7 @@ async def test_a_start_at_the_end_is_stored_before_it_is_announced(node):
     assert (await stored(node), client.offsets()) == (1, [1])
 
 
-@pytest.mark.parametrize("error", [E.NOT_COORDINATOR, E.REBALANCE_IN_PROGRESS])
+@pytest.mark.parametrize("error", [E.NOT_COORDINATOR, E.REQUEST_TIMED_OUT])
 @on_node
 async def test_a_start_is_kept_until_the_group_can_store_it(node, error):
     node.errors["OffsetCommit"] = [error] * 5
@@ -206,43 +205,32 @@ async def test_a_start_that_another_member_stores_meanwhile_is_followed(node):
     assert client.offsets() == [0]
 
 
+@pytest.mark.parametrize("topics", [["u"], ["t", "u"]])
 @on_node
-async def test_a_start_is_stored_after_a_long_wait_although_the_closing_stream_breaks(node):
-    client = await node.subscribe(["u"], **AT_END)
-    async with node.holding("JoinGroup"), node.holding("ConsumerGroupHeartbeat"):
-        node.errors["OffsetCommit"] = [E.NOT_COORDINATOR] * 80
-        await node.create("u", 1)
-        await sleep(7)
-        client.requests.put_nowait(None)
-        await settle()
-        client.task.cancel()
-        await sleep(2)
-    assert await stored(node, "u") == 0
-
-
-@on_node
-async def test_the_start_of_a_deleted_topic_does_not_hold_up_that_of_its_successor(node):
-    await node.subscribe(["u"], **AT_END)
-    async with node.holding("JoinGroup"), node.holding("ConsumerGroupHeartbeat"):
-        node.errors["OffsetCommit"] = [E.NOT_COORDINATOR] * 5
-        await node.create("u", 1)
-        await ask(node, DeleteTopicsRequest, topics=[{"name": "u"}], timeout_ms=5000)
-        await node.create("u", 1)
-        await sleep(1)
-        assert await stored(node, "u") == 0
+async def test_what_is_created_while_a_group_is_down_is_read_from_its_start(node, topics):
+    await node.write(0, b"old")
+    await (await node.subscribe(topics, **AT_END)).ending(None)
+    await sleep(60)
+    await node.create("u", 1)
+    await node.publish(Record(value=b"created"), topic="u")
+    client = await node.subscribe(topics, **AT_END)
+    await sleep(1)
+    assert [one.value for one in client.records()] == [b"created"]
+    request = build(OffsetFetchRequest, {"groups": [{"group_id": "g", "topics": None}]})
+    (group,) = (
+        await node.services.router.send(node.services.router.own, request, after(5), version=9)
+    ).groups
+    assert sorted(topic.name for topic in group.topics) == topics
 
 
 @on_node
-async def test_a_start_is_given_up_some_time_after_its_stream_has_ended(node):
-    client = await node.subscribe(["u"], **AT_END)
+async def test_a_first_start_is_stored_before_any_member_gets_a_partition(node):
+    await node.write(0, b"old")
     async with node.holding("JoinGroup"), node.holding("ConsumerGroupHeartbeat"):
-        node.errors["OffsetCommit"] = [E.NOT_COORDINATOR] * 1000
-        await node.create("u", 1)
-        client.task.cancel()
-        await sleep(10)
-    count = len(node.sent["OffsetCommit"])
-    await sleep(10)
-    assert len(node.sent["OffsetCommit"]) == count
+        client = await node.subscribe(**AT_END)
+        await node.write(0, b"new")
+    await sleep(1)
+    assert client.offsets() == [1]
 
 
 @on_node

@@ -19,11 +19,13 @@ from odradek.node.api.kafka.replies import Reply, SessionRoute
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.groups.commands import (
     START_OFFSETS_MAX,
+    STARTED_MARK,
     CommitOffsets,
     CommitResult,
     DeleteOffsets,
     OffsetToCommit,
 )
+from odradek.node.groups.pending import NO_TOPIC_ID
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.stored import STEP_ITEMS, TopicOffsets
 from odradek.node.metadata.image import MetadataImage
@@ -175,6 +177,10 @@ class _Commit(Generic[_Response]):
                 self.response.topics[-1].partitions.append(result)
                 if topic is not None and 0 <= at.partition_index < len(topic.partitions):
                     self.offsets.append(_offset_of(topic.name, topic.topic_id, at))
+                    self._results.append(result)
+                    result.error_code = ErrorCode.NONE
+                elif asked.name == STARTED_MARK and getattr(self._request, "is_start", False):
+                    self.offsets.append(OffsetToCommit(STARTED_MARK, NO_TOPIC_ID, 0, 0, -1, ""))
                     self._results.append(result)
                     result.error_code = ErrorCode.NONE
                 if count % STEP_ITEMS == 0:
@@ -471,7 +477,11 @@ def _fetch(
     if asked is None:
         for topic in map(with_name, offsets):
             yield from fill(topic, None)
-            if topic.partitions and not (by_id and topic.topic_id == ZERO_UUID):
+            if (
+                topic.partitions
+                and topic.name != STARTED_MARK
+                and not (by_id and topic.topic_id == ZERO_UUID)
+            ):
                 topics.append(topic)
     else:
         for one in asked:
