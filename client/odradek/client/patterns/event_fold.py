@@ -19,6 +19,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
+from odradek.client.errors import InvalidRequestError
 from odradek.client.patterns import header_fields
 from odradek.client.patterns.argument_checks import check_plain_function
 from odradek.client.patterns.plain_json import plain_json
@@ -176,13 +177,22 @@ class EventFold(Generic[S]):
 
     def apply(self, record: ConsumerRecord) -> tuple[Commit, list[StoredEvent] | None] | None:
         """Apply a record of the event topic, and return its commit with the accepted events (None after a version
-        conflict). Returns None for a record that is not a commit, or was already applied."""
+        conflict). Returns None for a record that is not a commit, or was already applied. Raises
+        InvalidRequestError if earlier events of its aggregate are missing."""
         commit = Commit.of(record)
         if commit is None:
             return None
         before = self.get(commit.aggregate_id)
         if record.partition == before.partition and record.offset <= before.offset:
             return None
+        if commit.expected_version > before.version:
+            raise InvalidRequestError(
+                "OFFSET_OUT_OF_RANGE",
+                f"record {record.offset} of {record.topic}/{record.partition} follows event {commit.expected_version} "
+                f"of {commit.aggregate_id}, but only {before.version} came before it: the topic has lost events or got "
+                "more partitions. Bring it back with `odradek backup restore`, or copy the events to a new topic",
+                1,
+            )
         if commit.expected_version != before.version:
             self.lost_count += 1
             return commit, None

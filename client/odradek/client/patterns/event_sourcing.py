@@ -18,8 +18,7 @@ Not guaranteed: rules across aggregates (use `saga`). `get` may return an older 
 `catch_up` first); a command that was decided on an older state is never accepted. One writer for a partition has no
 conflicts, and is fastest, but the store does not stop a second one. After an error that leaves the outcome open
 (DeliveryTimeoutError.is_unknown), look at the state before you decide again. The store needs every commit, or a
-snapshot that covers it: keep the retention of the topic unlimited (it is created so) and its number of partitions, and
-do not compact it.
+snapshot that covers it, so it refuses a topic that drops records or has lost some. Keep the number of partitions.
 
     def evolve(balance: int, event: Event) -> int:
         return balance + event.data["amount"]
@@ -46,7 +45,8 @@ from weakref import WeakValueDictionary
 from odradek.client.errors import ClosedError
 from odradek.client.patterns.argument_checks import check_like, check_number, check_topic
 from odradek.client.patterns.event_fold import Aggregate, Commit, ConflictError, Event, EventFold, Versioned
-from odradek.client.patterns.log_access import KEEP_ALL, Log, Writer, log_of, wait_for_first_node_in_worker
+from odradek.client.patterns.kept_topics import KEEP_ALL, open_kept_topic
+from odradek.client.patterns.log_access import Log, Writer, log_of, wait_for_first_node_in_worker
 from odradek.client.patterns.plain_json import changes_in_json, warn_once
 from odradek.client.patterns.snapshots import Snapshots, SnapshotStore, SnapshotTopic, StateSnapshot
 from odradek.client.patterns.topic_follower import TopicFollower
@@ -73,9 +73,9 @@ class EventStore(Generic[S]):
     such as one account, whose state is computed from its events.
 
     * `servers`: gRPC addresses or a `Cluster`.
-    * `topic`: the topic for events, which the store creates if it is missing. The store needs every event, so the
-      topic's `retention.ms` and `retention.bytes` must be -1 (no limit on age or size). The store logs a warning if an
-      existing topic has other values. Never compact this topic or change its partition count.
+    * `topic`: the topic for events, which the store creates if it is missing. The store needs every event, so opening
+      it raises InvalidRequestError if the topic has a retention limit, is compacted, or has lost events that no
+      snapshot covers. Never change the topic's partition count.
     * `aggregate`: the `Aggregate` that defines how events change the state.
     * `snapshots`: where the method `snapshot` saves copies of the states, such as a `SnapshotTopic`. With these copies,
       a restarted store needs to read only the newer events.
@@ -119,7 +119,7 @@ class EventStore(Generic[S]):
 
     async def __aenter__(self) -> Self:
         await wait_for_first_node_in_worker(self._log)
-        await self._log.create_topic(self._topic, configs=KEEP_ALL)
+        await open_kept_topic(self._log, self._topic, KEEP_ALL)
         self._partition_count = len(await self._log.bounds(self._topic))
         self._fold = EventFold(self._aggregate)  # the cluster may be another one than at the last opening
         starts = await self._restore()

@@ -44,6 +44,7 @@ from odradek.client.patterns.argument_checks import (
 )
 from odradek.client.patterns.clock import Clock, clock_of
 from odradek.client.patterns.dedup_window import DedupWindow
+from odradek.client.patterns.kept_topics import KEEP_ALL, open_kept_topic
 from odradek.client.patterns.log_access import Log, Writer, log_of, wait_for_first_node
 from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.client.patterns.worker.handlers import (
@@ -241,7 +242,7 @@ class TopicSeenStore:
         await wait_for_first_node(self._log)
         max_age_ms = self._window.max_age_ms
         self._window = DedupWindow(self._window.max_count, max_age_ms)  # the cluster may be another one now
-        await self._log.create_topic(self._topic, configs={"retention.ms": str(max_age_ms)})
+        await open_kept_topic(self._log, self._topic, KEEP_ALL | {"retention.ms": str(max_age_ms)})
         start = Position.at_time(max(0, self._clock.now_ms() - max_age_ms))
         async with AsyncExitStack() as stack:
             self._follower = TopicFollower(self._log, self._topic, self._on_record, start=start)

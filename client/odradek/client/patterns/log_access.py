@@ -9,13 +9,12 @@ The `servers` argument of every pattern is either "host:port,..." or an object t
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, Unpack, cast
 
 from odradek.client.connecting import defaults
-from odradek.client.errors import OdradekError, TopicExistsError, UnknownTopicError
+from odradek.client.errors import TopicExistsError, UnknownTopicError
 from odradek.client.patterns.argument_checks import check_like
 from odradek.client.patterns.worker.handlers import result_of
 from odradek.client.records import ConsumerRecord, Headers, Position, RecordMetadata, TopicPartition
@@ -28,10 +27,6 @@ if TYPE_CHECKING:
     from odradek.client.producer import ProducerSettings
     from odradek.client.security import Security
 
-log = logging.getLogger(__name__)
-
-KEEP_ALL: Final = {"retention.ms": "-1", "retention.bytes": "-1"}
-"""The settings of a topic from which a pattern rebuilds its state."""
 _POLL_MS: Final = 200
 _QUIET_POLLS: Final = 150
 
@@ -223,9 +218,6 @@ class Cluster:
                     await admin.create_topic(
                         topic, partition_count=partition_count, replication_factor=replicas, configs=configs
                     )
-            else:
-                if configs == KEEP_ALL:
-                    await _warn_of_retention(admin, topic)
 
     async def bounds(self, topic: str) -> dict[TopicPartition, Bounds]:
         """Return the start and end offsets of each partition of a topic."""
@@ -244,21 +236,6 @@ async def _several_replicas(admin: Admin, topic: str) -> int | None:
     except UnknownTopicError:
         return None
     return count if count > 1 else None
-
-
-async def _warn_of_retention(admin: Admin, topic: str) -> None:
-    from odradek.client.descriptions import ConfigResource
-
-    with suppress(OdradekError):  # a pattern must also run without the permission to read settings
-        async for config in admin.list_configs(ConfigResource.topic(topic), KEEP_ALL):
-            if config.value != "-1":
-                log.warning(
-                    "topic %s deletes old records, so the state that is built from them will be lost. "
-                    "Run: odradek config set topic:%s %s=-1",
-                    topic,
-                    topic,
-                    config.name,
-                )
 
 
 def log_of(servers: str | Log | None) -> Log:

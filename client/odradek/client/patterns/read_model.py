@@ -29,7 +29,8 @@ from typing import Any, NamedTuple, Protocol, Self
 
 from odradek.client.patterns.argument_checks import check_plain_function, check_topic
 from odradek.client.patterns.event_fold import Aggregate, Event, EventFold, StoredEvent
-from odradek.client.patterns.log_access import KEEP_ALL, Log, log_of, wait_for_first_node_in_worker
+from odradek.client.patterns.kept_topics import KEEP_ALL, open_kept_topic
+from odradek.client.patterns.log_access import Log, log_of, wait_for_first_node_in_worker
 from odradek.client.patterns.topic_follower import TopicFollower
 from odradek.client.patterns.worker.handlers import HandlerRunner
 from odradek.client.records import ConsumerRecord, TopicPartition
@@ -73,7 +74,7 @@ class ReadModel:
 
     async def __aenter__(self) -> Self:
         await wait_for_first_node_in_worker(self._log)
-        await self._log.create_topic(self._topic, configs=KEEP_ALL)
+        await open_kept_topic(self._log, self._topic, KEEP_ALL)
         await self._follower.__aenter__()
         return self
 

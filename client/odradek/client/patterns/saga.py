@@ -21,7 +21,7 @@ Not guaranteed: that a step runs once. It runs again if its runner dies before t
 that its partitions have moved. So actions and compensations must be idempotent by `key`. A step that raised is not
 compensated: an action either has an effect or raises. If it cannot know, let the compensation of an earlier step undo
 it. There is no isolation: others see the effect of steps that are compensated later. Attempts are counted again after a
-restart. Do not rename or remove steps while sagas are in progress.
+restart. A saga that has run a step which the definition lacks is stuck until that step is back.
 
     booking = Saga("booking", [
         Step("flight", book_flight, cancel_flight),
@@ -55,7 +55,8 @@ from odradek.client.patterns.argument_checks import (
 from odradek.client.patterns.clock import Clock, clock_of, sleep_unless
 from odradek.client.patterns.finished_sagas import FinishedSagas
 from odradek.client.patterns.foreign_sagas import ForeignSagas
-from odradek.client.patterns.log_access import KEEP_ALL, Log, Reader, Writer, log_of
+from odradek.client.patterns.kept_topics import KEEP_ALL, check_start, open_kept_topic
+from odradek.client.patterns.log_access import Log, Reader, Writer, log_of
 from odradek.client.patterns.retry_policy import RetryPolicy, policy_of
 from odradek.client.patterns.runs import ServiceRuns
 from odradek.client.patterns.saga_state import (
@@ -219,7 +220,9 @@ class SagaRunner:
                     promise.cancel()
 
     async def _work(self) -> None:
-        await self._log.create_topic(self._topic, configs=KEEP_ALL)
+        await open_kept_topic(self._log, self._topic, KEEP_ALL)
+        for tp, bounds in (await self._log.bounds(self._topic)).items():
+            check_start(tp, bounds)
         # Offsets are never committed: the runner that gets a partition reads its sagas from the beginning.
         reader_of_group = self._log.reader(
             topics=(self._topic,),
@@ -287,7 +290,7 @@ class SagaRunner:
                 del self._asked[saga_id]
 
     def stuck(self) -> dict[str, str]:
-        """Return the ids of this runner's sagas that are stuck because undoing a step failed, each with its error."""
+        """Return the ids of this runner's stuck sagas, each with its error: an undo failed, or a step is missing."""
         return {
             saga_id: instance.state.error
             for saga_id, instance in self._instances.items()
@@ -362,6 +365,8 @@ class SagaRunner:
         bounds = await self._log.bounds(self._topic)
         past = {tp: end for tp, end in self._loading.items() if tp in self._assigned}
         new = {tp: bounds[tp] for tp in self._assigned - before}
+        for tp, one in new.items():
+            check_start(tp, one)
         self._loading = past | {tp: one.end for tp, one in new.items() if one.end > one.start}
         if (others := frozenset(bounds) - self._assigned) != self._foreign_partitions:
             self._stop_following()
@@ -466,6 +471,10 @@ class SagaRunner:
         """Run a step or compensation once. Returns the entry to write, or the delay in ms before the next attempt."""
         if isinstance(what, EndSaga):
             return SagaEntry(number, what.kind)
+        if (missing := instance.state.missing_step) is not None:
+            text = "the saga has run this step, which its definition lacks: put it back, and call retry_stuck"
+            log.error("saga %s is stuck at step %s: %s", instance.saga_id, missing, text)
+            return SagaEntry(number, Kind.STUCK, missing, text)
         step = self._saga.steps[what.step]
         if isinstance(what, RunStep):
             key = f"{instance.saga_id}/{step.name}"

@@ -129,6 +129,11 @@ class SagaState:
                 self.outcome = entry.kind
         return True
 
+    @property
+    def missing_step(self) -> str | None:
+        """A step that has taken effect and is not among `steps`. Under a new name, it would run a second time."""
+        return next((step for step in self._to_undo if step not in self.steps), None)
+
     def result(self) -> Outcome | None:
         """Return the outcome with the steps' results; None while the saga is in progress."""
         return None if self.outcome is None else Outcome(self.outcome, self.results, self.error)

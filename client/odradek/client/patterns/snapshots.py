@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, Protocol
 
 from odradek.client.patterns.argument_checks import check_topic
+from odradek.client.patterns.kept_topics import KEEP_NEWEST, check_start, open_kept_topic
 from odradek.client.patterns.log_access import Log, log_of, read_to
 from odradek.client.records import ConsumerRecord
 
@@ -84,8 +85,10 @@ class SnapshotTopic:
 
     async def load(self) -> Snapshots:
         """Read all snapshots from the topic. An `EventStore` calls this when you open it."""
-        await self._log.create_topic(self._topic, configs={"cleanup.policy": "compact"})
+        await open_kept_topic(self._log, self._topic, KEEP_NEWEST)
         bounds = await self._log.bounds(self._topic)
+        for tp, one in bounds.items():
+            check_start(tp, one)
         ends = {tp: one.end for tp, one in bounds.items() if one.end > one.start}
         found = Snapshots()
         if ends:

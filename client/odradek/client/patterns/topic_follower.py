@@ -10,13 +10,15 @@ from collections.abc import Callable, Collection, Mapping
 from typing import Self
 
 from odradek.client.errors import ClosedError, UnknownTopicError
+from odradek.client.patterns.kept_topics import check_start
 from odradek.client.patterns.log_access import Log, Reader
 from odradek.client.records import ConsumerRecord, Position, TopicPartition
 
 
 class TopicFollower:
     """Calls `apply` for each record of a topic in partition order. Entering it (`async with`) waits until it has caught
-    up. `start` is one position, or one for each partition; `partitions` selects some by number."""
+    up. `start` is one position, or one for each partition; `partitions` selects some by number.
+    Unless `start` is one position, it refuses a partition that has lost records from there on."""
 
     def __init__(
         self,
@@ -43,6 +45,10 @@ class TopicFollower:
         wanted = [tp for tp in bounds if self._wanted is None or tp.partition in self._wanted]
         if not wanted:
             raise ValueError(f"topic {self._topic} has none of the partitions {self._wanted}")
+        if not isinstance(self._start, Position):
+            for tp in wanted:
+                start = self._start_of(tp)
+                check_start(tp, bounds[tp], start.value if start.kind == "offset" else 0)
         # An empty partition counts as caught up, even before the consumer knows its position.
         self._reached = {tp: bounds[tp].end if bounds[tp].start == bounds[tp].end else -1 for tp in wanted}
         self._following = asyncio.create_task(self._follow({tp: self._start_of(tp) for tp in wanted}))

@@ -1,3 +1,6 @@
+import pytest
+
+from odradek.client.errors import InvalidRequestError
 from odradek.client.patterns.event_fold import Aggregate, Commit, Event, EventFold, Versioned
 from odradek.client.records import ConsumerRecord
 
@@ -55,7 +58,8 @@ def test_events_get_their_numbers_and_places():
     assert fold.get("bob") == Versioned(0)
 
 
-def test_commits_of_a_version_that_is_not_there_yet_do_not_count():
+def test_commits_of_a_version_that_is_not_there_yet_are_refused():
     fold = EventFold(ACCOUNT)
     ahead = commit(2, deposited(1))
-    assert fold.apply(record(ahead, 0)) == (ahead, None)
+    with pytest.raises(InvalidRequestError, match="follows event 2 of alice"):
+        fold.apply(record(ahead, 0))

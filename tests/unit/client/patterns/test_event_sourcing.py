@@ -39,7 +39,11 @@ async def test_commands_change_state():
         assert (first.version, second.version, second.offset) == (1, 2, first.offset + 1)
         assert (accounts.get("alice").state, accounts.get("alice").version) == (70, 2)
         assert accounts.get("bob").version == 0
-    assert log.configs["accounts"] == {"retention.ms": "-1", "retention.bytes": "-1"}
+    assert log.configs["accounts"] == {
+        "cleanup.policy": "delete",
+        "retention.ms": "-1",
+        "retention.bytes": "-1",
+    }
 
 
 async def test_a_version_that_is_old_is_a_conflict_without_a_record():

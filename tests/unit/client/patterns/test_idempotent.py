@@ -109,7 +109,7 @@ async def test_a_topic_remembers_after_a_restart_and_for_others():
         await other.add(b"c")
         await again.catch_up()
         assert await again.contains(b"c")
-    assert log.configs["seen"] == {"retention.ms": str(24 * 3_600_000)}
+    assert log.configs["seen"]["retention.ms"] == str(24 * 3_600_000)
 
 
 async def test_keys_beyond_the_window_are_not_even_read():

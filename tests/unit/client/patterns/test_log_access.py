@@ -7,7 +7,6 @@ from tests.unit.client.patterns.memory_log import MemoryLog, MemoryReader
 from odradek.client.patterns import log_access
 from odradek.client.patterns.log_access import Cluster, read_to
 from odradek.client.records import TopicPartition
-from odradek.testing import Broker
 
 
 class _Silent(MemoryReader):
@@ -29,16 +28,6 @@ async def test_records_that_never_come_are_an_error():
     with pytest.raises(TimeoutError, match="no record came for 30 s"):
         async for _ in read_to(reader, {TopicPartition("t", 0): 1}):
             raise AssertionError("there are no records")
-
-
-async def test_an_existing_topic_that_would_lose_state_gets_a_warning(caplog):
-    async with Broker(grpc=True, settings={"log.retention.bytes": 1 << 30}) as broker:
-        cluster = Cluster(broker.grpc_servers)
-        await cluster.create_topic("by-hand", configs={"retention.ms": "60000"})
-        for topic in "own", "own", "by-hand":
-            await cluster.create_topic(topic, configs=log_access.KEEP_ALL)
-    advice = [text.partition("config set ")[2] for text in caplog.messages if "deletes old" in text]
-    assert advice == ["topic:by-hand retention.bytes=-1", "topic:by-hand retention.ms=-1"]
 
 
 @pytest.mark.ci

@@ -158,6 +158,18 @@ async def test_stop_does_not_wait_for_the_next_attempt():
     assert kinds(log) == ["started"]
 
 
+async def test_a_saga_that_has_run_a_step_of_another_name_is_stuck():
+    log = MemoryLog()
+    services = Services(log)
+    await log.create_topic("trips")
+    async with log.writer() as writer:
+        await start_saga(writer, "trips", "t1", "alice")
+        await writer.publish("trips", SagaEntry(1, Kind.DONE, "plane").to_json(), b"t1")
+    async with running(runner := runner_of(log, services)):
+        outcome = await runner.outcome("t1")
+    assert outcome.kind is Kind.STUCK and outcome.error.startswith("plane: ") and not services.keys
+
+
 async def test_a_saga_is_started_once():
     log = MemoryLog()
     services = Services(log)

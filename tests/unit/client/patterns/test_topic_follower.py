@@ -82,5 +82,5 @@ async def test_records_that_were_deleted_are_not_waited_for():
         log.write("t", str(number).encode())
     log.starts[TopicPartition("t", 0)] = 3
     seen = []
-    async with TopicFollower(log, "t", seen.append):
+    async with TopicFollower(log, "t", seen.append, start=Position.earliest()):
         assert [one.value for one in seen] == [b"3"]
