@@ -71,16 +71,14 @@ class PublishRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., producer_name: _Optional[str] = ..., sequence: _Optional[int] = ..., acks: _Optional[_Union[_record_pb2.Acks, str]] = ..., transaction: _Optional[_Union[_record_pb2.Transaction, _Mapping]] = ...) -> None: ...
 
 class PublishResponse(_message.Message):
-    __slots__ = ("partitions", "offsets", "transaction", "warning")
+    __slots__ = ("partitions", "offsets", "transaction")
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     OFFSETS_FIELD_NUMBER: _ClassVar[int]
     TRANSACTION_FIELD_NUMBER: _ClassVar[int]
-    WARNING_FIELD_NUMBER: _ClassVar[int]
     partitions: _containers.RepeatedScalarFieldContainer[int]
     offsets: _containers.RepeatedScalarFieldContainer[int]
     transaction: _record_pb2.Transaction
-    warning: str
-    def __init__(self, partitions: _Optional[_Iterable[int]] = ..., offsets: _Optional[_Iterable[int]] = ..., transaction: _Optional[_Union[_record_pb2.Transaction, _Mapping]] = ..., warning: _Optional[str] = ...) -> None: ...
+    def __init__(self, partitions: _Optional[_Iterable[int]] = ..., offsets: _Optional[_Iterable[int]] = ..., transaction: _Optional[_Union[_record_pb2.Transaction, _Mapping]] = ...) -> None: ...
 
 class PublishStreamRequest(_message.Message):
     def _response(self) -> PublishStreamResponse: ...
@@ -100,16 +98,14 @@ class PublishStreamRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., records: _Optional[_Iterable[_Union[_record_pb2.Record, _Mapping]]] = ..., producer_name: _Optional[str] = ..., sequence: _Optional[int] = ..., acks: _Optional[_Union[_record_pb2.Acks, str]] = ..., transaction: _Optional[_Union[_record_pb2.Transaction, _Mapping]] = ...) -> None: ...
 
 class PublishStreamResponse(_message.Message):
-    __slots__ = ("record_count", "ranges", "transaction", "warning")
+    __slots__ = ("record_count", "ranges", "transaction")
     RECORD_COUNT_FIELD_NUMBER: _ClassVar[int]
     RANGES_FIELD_NUMBER: _ClassVar[int]
     TRANSACTION_FIELD_NUMBER: _ClassVar[int]
-    WARNING_FIELD_NUMBER: _ClassVar[int]
     record_count: int
     ranges: _containers.RepeatedCompositeFieldContainer[PublishedRange]
     transaction: _record_pb2.Transaction
-    warning: str
-    def __init__(self, record_count: _Optional[int] = ..., ranges: _Optional[_Iterable[_Union[PublishedRange, _Mapping]]] = ..., transaction: _Optional[_Union[_record_pb2.Transaction, _Mapping]] = ..., warning: _Optional[str] = ...) -> None: ...
+    def __init__(self, record_count: _Optional[int] = ..., ranges: _Optional[_Iterable[_Union[PublishedRange, _Mapping]]] = ..., transaction: _Optional[_Union[_record_pb2.Transaction, _Mapping]] = ...) -> None: ...
 
 class PublishedRange(_message.Message):
     __slots__ = ("partition", "first_offset", "last_offset", "record_count")

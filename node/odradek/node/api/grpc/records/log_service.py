@@ -26,7 +26,7 @@ from odradek.node.metadata.awaited_topics import awaited_configs
 from odradek.node.metadata.image import MetadataImage, TopicImage
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.partition.replica import LED_ELSEWHERE
-from odradek.node.queues.catalog.mistaken_names import aws_namesake, may_be_mistaken, warning_for_publisher
+from odradek.node.queues.catalog.mistaken_names import aws_namesake, may_be_mistaken, refusal_of_topic
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.proto.kafka.errors import ErrorCode
@@ -49,7 +49,7 @@ FETCH_PARTITION_BYTES_MAX: Final = 1024 * 1024
 FETCH_WAIT_MS_MAX: Final = 60_000
 LEADER_TIMEOUT_S: Final = 2.0
 _WARNINGS_MAX: Final = 10
-"""In one Metadata response. Each takes a request to a coordinator."""
+"""In one Metadata response."""
 ACKS: Final = {record_pb2.ACKS_UNSPECIFIED: -1, record_pb2.ACKS_ALL: -1, record_pb2.ACKS_LEADER: 1}
 
 
@@ -236,7 +236,7 @@ async def metadata(call: GrpcCall, request: pb.MetadataRequest) -> pb.MetadataRe
         response.topics = [topic for topic in response.topics if topic.name not in internal]
     answer = await run(_described(call, response))
     if names and request.create_topics:
-        await _warn_of_queue_names(call, answer)
+        await _refuse_queue_names(call, answer)
         _warn_of_aws_names(call, before, answer)
     return answer
 
@@ -248,12 +248,14 @@ def _warn_of_aws_names(call: GrpcCall, before: MetadataImage, answer: pb.Metadat
             topic.warning = f"topic {topic.name} is new: {namesake}"
 
 
-async def _warn_of_queue_names(call: GrpcCall, answer: pb.MetadataResponse) -> None:
+async def _refuse_queue_names(call: GrpcCall, answer: pb.MetadataResponse) -> None:
+    """Give a producer an error for each topic by whose name it would mean a queue."""
     doubts = await run(collect(may_be_mistaken(call.ports, topic.name) for topic in answer.topics))
-    topics = list(islice(compress(answer.topics, doubts), _WARNINGS_MAX)) if any(doubts) else []
-    warnings = await asyncio.gather(*(warning_for_publisher(call, topic.name) for topic in topics))
-    for topic, warning in zip(topics, warnings, strict=True):
-        topic.warning = warning
+    topics = list(compress(answer.topics, doubts))
+    refusals = await asyncio.gather(*(refusal_of_topic(call, topic.name) for topic in topics))
+    for topic, refusal in zip(topics, refusals, strict=True):
+        if refusal is not None:
+            topic.CopyFrom(pb.TopicMetadata(name=topic.name, error=error_of(refusal.error, refusal.message)))
 
 
 def _log_config(call: GrpcCall, image: MetadataImage, name: str, error: int) -> LogConfig | None:
