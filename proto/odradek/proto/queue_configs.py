@@ -12,8 +12,12 @@ DECLARED_PREFIXES: Final = (*AMQP_PREFIXES, SQS_PREFIX)
 """The topic and the group of a declared queue begin with one of them. So may a client's own."""
 DEAD_LETTER_TOPIC: Final = "errors.deadletterqueue.topic.name"
 DEAD_LETTER_ENABLE: Final = "errors.deadletterqueue.group.enable"
-DEAD_RETENTION_MS_MIN: Final = 7 * 86_400_000
-"""Dead messages stay at least so long, unless their topic has a `retention.ms` of its own."""
+DEAD_LETTER_SUFFIX: Final = ".dlq"
+"""Ends the name of the topic to which the consumer groups of the Python client write their dead letters."""
+REDRIVE_SUFFIX: Final = ".redrive"
+"""Follows the name of such a topic in that of the group which stores how far its dead letters are redriven."""
+DEAD_LETTER_DEFAULTS: Final = {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": "-1"}
+"""The topic configs that a dead-letter topic has instead of the cluster's defaults, which are for logs."""
 DELETING: Final = "odradek.share.deleting"
 QUEUE_MARK: Final = {"odradek.share.backoff.ms": "0"}
 """Makes a share group a queue. It spells out a default, since a controller of 0.3.0 would refuse a new name."""
@@ -39,10 +43,9 @@ def is_queue(own: Mapping[str, str]) -> bool:
     )
 
 
-def dead_letter_defaults(cluster_retention_ms: int) -> dict[str, str]:
-    """Return the topic configs that a dead-letter topic has instead of the cluster's defaults, which are for logs."""
-    retention_ms = -1 if cluster_retention_ms < 0 else max(cluster_retention_ms, DEAD_RETENTION_MS_MIN)
-    return {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": str(retention_ms)}
+def keeps_dead_letters(topic: str, own: Mapping[str, str]) -> bool:
+    """Whether a topic with the configs `own` is the dead-letter topic of a queue or of a consumer group."""
+    return topic.endswith(DEAD_LETTER_SUFFIX) or own.get(DEAD_LETTER_ENABLE, "").strip().lower() == "true"
 
 
 class RuleConfigs(NamedTuple):

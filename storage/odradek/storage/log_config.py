@@ -151,7 +151,7 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
     ("retention.ms", "LONG", "604800000", ">=-1",
      "log.retention.ms log.retention.minutes log.retention.hours",
      "How long the topic keeps records. The node deletes a segment once its newest record is this old. -1 means no"
-     " time limit."),
+     " time limit. That is the default for a dead-letter topic, and for any topic whose name ends in `.dlq`."),
     ("segment.bytes", "INT", str(_SEGMENT_BYTES), ">=1048576", "log.segment.bytes",
      "Segment size at which the node starts a new segment. Unless this setting or log.segment.bytes is set, the"
      " default is only an upper limit, and a segment holds at most a quarter of its partition."),
@@ -244,8 +244,6 @@ class LogConfig:
     """No topic config: the log belongs to one queue, which deletes a message soon after it is finished."""
     size_waits_for_queues: bool = False
     """No topic config: `retention_bytes` is the cluster's, and deletes only what all queues have finished."""
-    dead_retention_ms_min: int = 0
-    """No topic config: a lower bound of `dead_retention_ms`, if `retention_ms` is the cluster's."""
     clock_ahead_ms: int = 0
     """No topic config: how far a test has advanced the node's clock. A batch of the real time gets the node's."""
 
@@ -292,11 +290,6 @@ class LogConfig:
     def waits_for_queues(self) -> bool:
         """Whether `retention.ms` deletes only what all queues of the topic have finished."""
         return self.queue_enable and self.queue_keep_unfinished
-
-    @property
-    def dead_retention_ms(self) -> int:
-        """How long a queue's message stays after its death, so that it can be redriven."""
-        return -1 if self.retention_ms < 0 else max(self.retention_ms, self.dead_retention_ms_min)
 
     @property
     def max_segment_ms(self) -> int:

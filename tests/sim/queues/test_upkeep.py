@@ -19,7 +19,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     ManageSharePartitionRequest,
     ShareAction,
 )
-from odradek.proto.queue_configs import QUEUE_MARK
+from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, QUEUE_MARK
 from odradek.storage.log_config import LogConfig
 
 LATER_S = 7
@@ -147,7 +147,7 @@ def test_an_added_partition_is_held(stage):
     assert later_start(stage, 1) == 0
 
 
-def test_a_dead_message_stays_until_its_dead_letter_is_written(stage):
+def test_a_dead_message_stays_also_while_its_dead_letter_cannot_be_written(stage):
     stage.configure("TOPIC", "dlq.t", {"errors.deadletterqueue.group.enable": "false"})
     worker = Worker(stage, "t")
     stage.write("t")
@@ -155,53 +155,41 @@ def test_a_dead_message_stays_until_its_dead_letter_is_written(stage):
     assert later_start(stage) == 1
     stage.configure("TOPIC", "dlq.t", {"errors.deadletterqueue.group.enable": "true"})
     stage.restart()
-    assert later_start(stage) == 2
+    assert later_start(stage) == 1 and len(stage.values("dlq.t")) == 1
 
 
-@pytest.mark.ci
-def test_a_message_stays_for_the_retention_after_its_death(stage):
-    stage.configure("TOPIC", "t", {"retention.ms": 20_000})
+def test_a_dead_message_stays_for_a_redrive_also_after_a_purge(stage):
     worker = Worker(stage, "t")
     stage.write("t", times=3)
-    stage.wait(25)
     assert worker.fetch() == [1, 2, 3]
     for offset in 2, 1:
         worker.acknowledge([offset], REJECT)
+    worker.acknowledge([3], ACCEPT)
+    managed(stage, "PURGE", "READY", "DELAYED")
+    stage.wait(60)
     assert later_start(stage) == 1
-    worker.acknowledge([3], REJECT)
-    stage.restart()
-    assert [later_start(stage) for _ in range(3)] == [1, 3, 4]
+    assert managed(stage, "REDRIVE").changed == 2
 
 
 @pytest.mark.ci
 @pytest.mark.parametrize(
     "release",
     [
-        lambda stage: stage.wait(20),
-        lambda stage: managed(stage, "PURGE", "READY", "DELAYED"),
         lambda stage: managed(stage, "PURGE", "DEAD"),
         lambda stage: managed(stage, "DROP_ONE"),
         delete_queue,
         lambda stage: stage.configure("TOPIC", "t", {"odradek.queue.keep.unfinished": "false"}),
     ],
-    ids=["time", "purge", "purge-dead", "drop", "delete", "opt-out"],
+    ids=["purge-dead", "drop", "delete", "opt-out"],
 )
-def test_a_message_that_died_late_is_shown_as_held_until_it_is_released(stage, release):
-    stage.configure("TOPIC", "t", {"retention.ms": 20_000})
-    stage.write("t", headers=ttl(22))
+def test_a_dead_message_raises_no_alert_of_retention_and_goes_when_it_is_released(stage, release):
+    stage.write("t", headers=ttl(5))
     stage.wait(20)
     assert later_start(stage) == 0
     counts = managed(stage, "DESCRIBE").counts
-    assert (counts.dead, counts.lag) == (1, 0) and counts.held_bytes
+    assert (counts.dead, counts.lag, counts.held_bytes) == (1, 0, 0)
     release(stage)
     assert later_start(stage) == 1
-
-
-def test_a_message_that_died_within_its_retention_raises_no_alert(stage):
-    stage.configure("TOPIC", "t", {"retention.ms": 20_000})
-    stage.write("t", headers=ttl(15))
-    stage.wait(20)
-    assert later_start(stage) == 0 and not managed(stage, "DESCRIBE").counts.held_bytes
 
 
 @pytest.mark.ci
@@ -380,6 +368,7 @@ def test_a_message_that_expired_at_a_worker_dies_after_its_release():
 
 
 def test_an_expired_message_holds_nothing(stage):
+    stage.configure("GROUP", "t", {DEAD_LETTER_TOPIC: ""})
     stage.write("t", headers=ttl(9))
     assert [later_start(stage), later_start(stage)] == [0, 1]
 

@@ -265,7 +265,7 @@ def _retention(queue: Queue, now_ms: int) -> Iterator[DoctorFinding]:
     if held := sorted({one.topic for one in queue.partitions if one.counts.held_bytes}):
         yield DoctorFinding(
             "warning", "queue", name,
-            f"Queue {name} holds back the retention of {few(held)}: its unfinished or dead messages keep"
+            f"Queue {name} holds back the retention of {few(held)}: its unfinished messages keep"
             f" {format_size(counts.held_bytes)} that its retention would delete.",
             "Let workers finish them, or purge or delete the queue. The topic's retention.bytes sets a limit.",
             "OdradekQueueHoldsRetention",
@@ -276,6 +276,6 @@ def _retention(queue: Queue, now_ms: int) -> Iterator[DoctorFinding]:
             f"Unfinished messages or dead letters of queue {name} were deleted ({counts.lost} so far).",
             "Leave retention.ms and retention.bytes of its topic at -1, and do not trim it."
             if queue.amqp or queue.sqs else
-            "Raise retention.bytes of its topic and retention.ms of its dead-letter topic, or start more workers.",
+            "Remove retention.bytes from its topic and any limit from its dead-letter topic, or start more workers.",
             "OdradekQueueLostMessages",
         )  # fmt: skip

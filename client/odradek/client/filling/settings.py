@@ -12,7 +12,7 @@ from typing import Final
 
 from odradek.client.filling.restore_id import RESTORE_ID, RestoreId
 from odradek.client.text.wording import few
-from odradek.proto.queue_configs import DEAD_LETTER_ENABLE, dead_letter_defaults
+from odradek.proto.queue_configs import DEAD_LETTER_DEFAULTS, keeps_dead_letters
 from odradek.v1.backup_service_pb2 import ClusterSnapshot, TopicSnapshot
 
 QUEUE_ENABLE: Final = "odradek.queue.enable"
@@ -48,16 +48,29 @@ def is_true(settings: Mapping[str, str], name: str) -> bool:
 
 def effective(snapshot: ClusterSnapshot, topic: TopicSnapshot) -> dict[str, str]:
     """Return all settings of a topic, with those that it has from its cluster."""
-    return with_defaults(topic.configs, snapshot.topic_defaults)
+    return with_defaults(_chosen(snapshot, topic), snapshot.topic_defaults, topic.name)
 
 
-def with_defaults(own: Mapping[str, str], cluster_defaults: Mapping[str, str]) -> dict[str, str]:
+def _chosen(snapshot: ClusterSnapshot, topic: TopicSnapshot) -> Mapping[str, str]:
+    """Return a topic's own settings, without a retention that a release up to 0.6.0 has copied from its queue."""
+    own = topic.configs
+    if "retention.ms" not in own or not keeps_dead_letters(topic.name, own):
+        return own
+    notes = (one.values for one in snapshot.queue_notes.inherited_limits if one.name == topic.name)
+    if all(note.get("retention.ms") != own["retention.ms"] for note in notes):
+        return own
+    return {name: value for name, value in own.items() if name != "retention.ms"}
+
+
+def with_defaults(
+    own: Mapping[str, str], cluster_defaults: Mapping[str, str], topic: str = ""
+) -> dict[str, str]:
     """Return all settings of a topic that has the settings `own` in a cluster with these defaults."""
     defaults = dict(cluster_defaults)
     if is_true(own, QUEUE_ENABLE):
         defaults["cleanup.policy"] = "delete"
-    if is_true(own, DEAD_LETTER_ENABLE) and "retention.ms" in defaults:
-        defaults |= dead_letter_defaults(int(defaults["retention.ms"]))
+    if keeps_dead_letters(topic, own):
+        defaults |= DEAD_LETTER_DEFAULTS
     return {**defaults, **own}
 
 
@@ -75,7 +88,9 @@ def restored_settings(
         for name, value in inherited.items()
         if _is_kept(topic, name, value, target.topic_defaults)
     }
-    settings = pinned | {name: value for name, value in topic.configs.items() if name not in _OF_NODES}
+    settings = pinned | {
+        name: value for name, value in _chosen(source, topic).items() if name not in _OF_NODES
+    }
     if is_tiered(settings) and not target.has_tiered_storage:
         del settings[_TIERS_ENABLE]
     return settings
@@ -104,12 +119,14 @@ def notes_on_tiers(tiered_names: Sequence[str], target: ClusterSnapshot) -> list
 def _inherited(source: ClusterSnapshot, topic: TopicSnapshot, target: ClusterSnapshot) -> dict[str, str]:
     """Return what a topic has from its cluster, and would have otherwise at the target."""
     settings = effective(source, topic)
+    alike = DEAD_LETTER_DEFAULTS if keeps_dead_letters(topic.name, topic.configs) else {}
     keeps_tiers = is_tiered(settings) and target.has_tiered_storage
     return {
         name: value
         for name, value in settings.items()
         if name in target.topic_defaults
         and name not in topic.configs
+        and name not in alike
         and value not in (target.topic_defaults[name], _NOBODYS_CHOICE.get(name))
         and (keeps_tiers or name not in (_TIERS_ENABLE, *_LOCAL_RETENTION))
     }

@@ -19,7 +19,7 @@ from odradek.node.config.group_configs import ASSIGNOR_NAME, CoordinatorSettings
 from odradek.node.config.node_config import ConfigSource, NodeConfig, SetValue
 from odradek.node.config.row import UpdateMode
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, format_value
-from odradek.proto.queue_configs import DEAD_LETTER_ENABLE, dead_letter_defaults
+from odradek.proto.queue_configs import DEAD_LETTER_DEFAULTS, keeps_dead_letters
 from odradek.storage.log_config import in_topic_unit, topic_definitions
 
 STORAGE_PROBLEMS: Final = "odradek.storage.problems"
@@ -42,15 +42,15 @@ class ConfigEntry(NamedTuple):
     documentation: str
 
 
-def topic_entries(overrides: Mapping[str, str], config: NodeConfig) -> list[ConfigEntry]:
+def topic_entries(overrides: Mapping[str, str], config: NodeConfig, topic: str = "") -> list[ConfigEntry]:
     """Returns the DescribeConfigs entries of all configs of a topic with these overrides, in alphabetical order."""
     entries = {
         name: _topic_entry(definition, overrides, config)
         for name, definition in topic_definitions().items()
         if not name.startswith("internal.")
     }
-    if entries[DEAD_LETTER_ENABLE].value == "true":
-        for name, value in dead_letter_defaults(config.topic_defaults.retention_ms).items():
+    if keeps_dead_letters(topic, overrides):
+        for name, value in DEAD_LETTER_DEFAULTS.items():
             if name not in overrides and entries[name].value != value:
                 source = ConfigSource.DEFAULT_CONFIG
                 entries[name] = entries[name]._replace(value=value, source=source, synonyms=())

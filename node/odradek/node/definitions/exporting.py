@@ -25,6 +25,7 @@ from odradek.node.definitions.aws.exporting import sns_entries, sqs_entries
 from odradek.node.definitions.sections import AWS_SECTIONS, Section
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, DeclaredQueueRecord
 from odradek.node.metadata.image import ResourceType, TopicImage
+from odradek.node.metadata.inherited_retention import chosen_configs
 from odradek.node.node import Node
 from odradek.node.queues.catalog import lookup
 from odradek.node.queues.limits.limited_topics import listed_topics
@@ -208,7 +209,7 @@ class _Exporter:
 
     def _topic_entry(self, topic: TopicImage) -> dict[str, Any]:
         first = topic.partitions[0]
-        own = self._image.config(ResourceType.TOPIC, topic.name)
+        own = chosen_configs(self._image, topic.name)
         return {
             "name": topic.name,
             "partitions": len(topic.partitions),

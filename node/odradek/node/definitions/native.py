@@ -27,6 +27,7 @@ from odradek.node.definitions.plan import (
 from odradek.node.definitions.sections import Section
 from odradek.node.metadata.data_levels import RULES_LEVEL
 from odradek.node.metadata.image import ResourceType, TopicImage
+from odradek.node.metadata.inherited_retention import chosen_configs
 from odradek.node.queues.catalog import bindings, creation, lookup
 from odradek.node.queues.catalog.spec import QueueSpec, StartEdge
 from odradek.node.requests.api import Operation, Resource
@@ -84,7 +85,7 @@ class NativeChecker:
         self._require(Operation.DESCRIBE, Resource.TOPIC, spec.name)
         if spec.configs:
             self._require(Operation.DESCRIBE_CONFIGS, Resource.TOPIC, spec.name)
-        differing = _differing(spec.configs, self._scope.image.config(ResourceType.TOPIC, spec.name))
+        differing = _differing(spec.configs, chosen_configs(self._scope.image, spec.name))
         if spec.partition_count not in (None, len(current.partitions)):
             differing.append("partitions")
         if spec.replication_factor not in (None, len(current.partitions[0].replicas)):

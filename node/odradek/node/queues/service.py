@@ -25,7 +25,6 @@ from odradek.node.queues.consuming.subscriptions import Subscriptions
 from odradek.node.queues.consuming.transport import WorkerTransport
 from odradek.node.queues.consuming.watches import Watches
 from odradek.node.queues.consuming.worker import StreamWorker, WorkerSettings
-from odradek.node.queues.dead_letters.topic_limits import DeadLetterLimits
 from odradek.node.queues.deduplication.appending import UniqueAppender
 from odradek.node.queues.deduplication.tables import IdTables
 from odradek.node.queues.leader.ports import SharePorts
@@ -96,11 +95,7 @@ class QueueService:
         self.heartbeats = HeartbeatBatchers(ports, f"{controller.node_id}-{broker.random.getrandbits(64):x}")
         self.returning_topics = ReturningTopics(share_ports, controller, ports.coordinators)
         controller.queues = self.returning_topics
-        self._dead_letter_limits = DeadLetterLimits(
-            controller, ports.coordinators, controller.effective_configs, broker.new_timer
-        )
         self._controller = controller
-        self._is_controller = ports.config().is_controller
         self._broker_epoch = broker.epoch
         self._numbers = count(1)
         self._tasks: set[asyncio.Task[None]] = set()
@@ -203,7 +198,6 @@ class QueueService:
     def on_leadership_change(self) -> None:
         """Look for work that has come to this node with the lead of the metadata or of a coordinator shard."""
         self.returning_topics.wake()
-        self._dead_letter_limits.wake(self.ports.image())
         self.upkeep.orphans.search()
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -222,8 +216,6 @@ class QueueService:
             self._follow_queues(delta, image)
         if delta.reconfigured_queues:
             begin(self._follow_options(delta.reconfigured_queues), UNPAUSED_STEPS)
-        if self._is_controller:
-            self._dead_letter_limits.on_image(delta, image)
 
     def _follow_options(self, keys: list[str]) -> Steps[None]:
         for key in keys:
@@ -268,5 +260,4 @@ class QueueService:
         self.watches.stop()
         self.watch_sessions.stop()
         self.shares.stop()
-        self._dead_letter_limits.stop()
         self.returning_topics.stop()

@@ -71,3 +71,13 @@ def test_a_queue_and_its_dead_letters_do_not_get_the_limits_of_the_cluster_as_th
     assert moved({}, limit, own=queue | limit) == (queue | limit, {})
     letters = {"errors.deadletterqueue.group.enable": "true"}
     assert moved(limit | {"retention.ms": "7", "cleanup.policy": "compact"}, own=letters) == (letters, {})
+
+
+@pytest.mark.parametrize(("noted", "is_kept"), [("5", False), ("6", True)])
+def test_a_retention_that_0_6_has_copied_to_a_dead_letter_topic_is_left_behind(noted, is_kept):
+    topic = TopicSnapshot(
+        name="dlq.q", configs={"errors.deadletterqueue.group.enable": "true", "retention.ms": "5"}
+    )
+    source = ClusterSnapshot(topic_defaults=DEFAULTS)
+    source.queue_notes.inherited_limits.add(name="dlq.q", values={"retention.ms": noted})
+    assert ("retention.ms" in restored_settings(source, topic, source)) is is_kept

@@ -102,10 +102,9 @@ class RestoredGroups:
         await for_each(self._plan.groups, restore)
 
     def queue_notes(self) -> pb.QueueNotes:
-        """Return the deleted queues, awaited topics and inherited limits to restore, once the plan is read."""
+        """Return the deleted queues and awaited topics to restore, once the plan is read."""
         saved, partitions = self._plan.snapshot.queue_notes, self._plan.partitions
         notes = pb.QueueNotes(awaited_topics=saved.awaited_topics)
-        notes.inherited_limits.extend(one for one in saved.inherited_limits if (one.name, 0) in partitions)
         notes.deleted_queues.extend(filter(None, map(self._plan.part_of, saved.deleted_queues)))
         for one in (one for queue in notes.deleted_queues for one in queue.partitions):
             one.offset = min(one.offset, partitions[one.topic, one.partition].end_offset)

@@ -17,6 +17,7 @@ from typing import Final
 from odradek.client.patterns.header_fields import field, number_of, text_of, without
 from odradek.client.patterns.worker.handlers import message_of
 from odradek.client.records import ConsumerRecord, Header
+from odradek.proto.queue_configs import DEAD_LETTER_SUFFIX
 
 _PREFIX: Final = "__odradek.errors."
 TOPIC: Final = _PREFIX + "topic"
@@ -38,7 +39,7 @@ _MESSAGE_CHARACTERS_MAX: Final = 2_000
 
 
 def dead_letter_topic(topic: str) -> str:
-    return f"{topic}.dlq"
+    return topic + DEAD_LETTER_SUFFIX
 
 
 def retry_topic(topic: str, group_id: str) -> str:

@@ -11,8 +11,8 @@ refuses, to the end of the dead letter topic again, with their timestamp, so tha
 Guaranteed: at least once. A letter that was not sent back is still at or after the group's committed offset.
 
 Not guaranteed: exactly once (a redrive that dies, or two at the same time, may send a letter twice). Order. All
-consumer groups of the topic get the letter again, not only the one that failed, unless `to` names another topic. The
-letters stay in the dead letter topic until its retention deletes them.
+consumer groups of the topic get the letter again, not only the one that failed, unless `to` names another topic. A
+letter stays in the dead letter topic until the default group has passed it and the cluster's retention is over.
 
     count = await redrive("localhost:50051", "emails.dlq", limit=100)
     count = await redrive(
@@ -41,6 +41,7 @@ from odradek.client.patterns.header_fields import text_of
 from odradek.client.patterns.log_access import Log, Reader, Writer, log_of, read_to
 from odradek.client.patterns.worker.dead_letters import TOPIC, redriven_headers
 from odradek.client.records import ConsumerRecord, RecordMetadata
+from odradek.proto.queue_configs import REDRIVE_SUFFIX
 
 Predicate: TypeAlias = Callable[[ConsumerRecord], bool]
 
@@ -109,7 +110,7 @@ async def redrive(
     ends = {tp: one.end for tp, one in bounds.items() if one.end > one.start}
     if not ends or limit == 0:
         return 0
-    group = group_id or f"{dead_letter_topic}.redrive"
+    group = group_id or dead_letter_topic + REDRIVE_SUFFIX
     counts = _Counts()
     async with (
         log.writer() as writer,

@@ -17,7 +17,7 @@ after its retry or dead letter was written. `stop` waits for the handlers that r
 
 Not guaranteed: exactly once (a record is handled again if its worker dies or is cut off, and with a consumer group also
 if a node dies or a rebalance exceeds `rebalance_timeout_ms`; see `IdempotentHandler`). Order, unless the queue is
-ordered. Dead letters are deleted after the retention of their topic (a week by default). A queue counts an attempt that
+ordered. Dead letters stay until they are redriven, unless their topic has a retention. A queue counts an attempt that
 ends with the death of the worker, and a consumer group does not. With a consumer group, delays compare the clocks of
 different machines, and `run` raises for a record that is too large with the headers of a failure. The handler always
 sees the original topic, partition, offset and timestamp.

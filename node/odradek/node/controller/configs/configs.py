@@ -18,6 +18,7 @@ from odradek.node.controller.item_error import ItemError
 from odradek.node.controller.tiers import NOT_PROBED, StoreProbe, store_refusal
 from odradek.node.metadata import guards
 from odradek.node.metadata.image import ConfigResource, MetadataImage, ResourceType
+from odradek.node.metadata.inherited_retention import RETENTION_MS, choice_records
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record
 from odradek.node.metadata.tiers import is_tiered
 from odradek.proto.kafka.config_types import ConfigDefinition, ConfigType, split_list
@@ -142,10 +143,20 @@ def _alter(
         except ItemError as refused:
             outcomes.append(ConfigOutcome(*resource, refused.error, refused.message))
             continue
+        if (retention := _set_retention(entry)) and (chosen := choice_records(image, entry.resource_name)):
+            records += chosen
+            changes[RETENTION_MS] = retention  # also if it is stored already, so that the logs take it
         if changes:
             records.append(ConfigRecord.of(*resource, changes))
         outcomes.append(ConfigOutcome(*resource))
     return ControllerResult(records, outcomes)
+
+
+def _set_retention(entry: ConfigAlteration) -> str | None:
+    """Return the `retention.ms` that a request sets on a topic."""
+    changes = entry.changes if entry.resource_type == ResourceType.TOPIC else ()
+    is_set = (one for one in changes if one.name == RETENTION_MS and one.operation == ConfigOperation.SET)
+    return next((one.value for one in is_set), None)
 
 
 def _changes_of(

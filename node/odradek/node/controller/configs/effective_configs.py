@@ -32,10 +32,11 @@ from odradek.node.metadata.image import (
     MetadataImage,
     ResourceType,
 )
+from odradek.node.metadata.inherited_retention import chosen_configs
 from odradek.node.metadata.tiers import is_tiered
 from odradek.node.metadata.topic_names import AMQP_SEGMENT_BYTES
 from odradek.proto.kafka.config_types import ConfigDefinition, split_list
-from odradek.proto.queue_configs import DEAD_LETTER_ENABLE, DEAD_RETENTION_MS_MIN, dead_letter_defaults
+from odradek.proto.queue_configs import DEAD_LETTER_DEFAULTS, keeps_dead_letters
 from odradek.proto.standby import FENCED, FOLLOWED
 from odradek.storage.log_config import LogConfig, topic_definitions
 
@@ -114,8 +115,10 @@ class EffectiveConfigs:
 
     def log_config(self, image: MetadataImage, topic: str) -> LogConfig:
         node = self.node(image)
-        overrides = image.configs.get((ResourceType.TOPIC, topic))
-        if overrides is None:
+        overrides = chosen_configs(image, topic)
+        if keeps_dead_letters(topic, overrides):
+            overrides = {**DEAD_LETTER_DEFAULTS, **overrides}
+        if not overrides:
             return node.topic_defaults
         is_of_queue = image.declared_queue_of(topic) is not None
         key = is_of_queue, tuple(sorted(overrides.items()))
@@ -251,9 +254,7 @@ def _of_queue(config: LogConfig, overrides: Mapping[str, str]) -> LogConfig:
 def _of_queue_topic(config: LogConfig, overrides: Mapping[str, str]) -> LogConfig:
     """Return the config of a topic that queues may read. The cluster's limits take no message from them."""
     return replace(
-        config,
-        size_waits_for_queues=config.retention_bytes >= 0 and "retention.bytes" not in overrides,
-        dead_retention_ms_min=0 if "retention.ms" in overrides else DEAD_RETENTION_MS_MIN,
+        config, size_waits_for_queues=config.retention_bytes >= 0 and "retention.bytes" not in overrides
     )
 
 
@@ -288,8 +289,6 @@ def _fitted_defaults(defaults: LogConfig, overrides: Mapping[str, str]) -> dict[
 
     refuses_compaction = _is_queue(overrides) or is_tiered(overrides)
     fitted = {"cleanup.policy": "delete"} if defaults.is_compacted and refuses_compaction else {}
-    if _is_on(overrides, DEAD_LETTER_ENABLE):
-        fitted |= dead_letter_defaults(defaults.retention_ms)
     if _MIN_LAG in overrides and lag_ms(_MIN_LAG) > defaults.max_compaction_lag_ms:
         fitted[_MAX_LAG] = overrides[_MIN_LAG]
     if _MAX_LAG in overrides and lag_ms(_MAX_LAG) < defaults.min_compaction_lag_ms:

@@ -20,7 +20,6 @@ from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.sweeping import Overdue
 from odradek.node.queues.state.counts import add_report, add_untaken, count_open, least
 from odradek.node.queues.state.open_records import Span
-from odradek.node.queues.state.progress import DeadLetterRange, recent_deaths
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
 from odradek.node.queues.state.sweeps import sweep_open
 from odradek.proto.kafka.messages.between_nodes import ShareCounts
@@ -52,11 +51,9 @@ async def describe(share: SharePartition, queue: ShareQueue, *, for_consumer: bo
     counts.problem = counts.problem or log_problem(share, queue)
     add_report(counts, queue, share.partition.log.queue)
     is_cut_short = bool(share.log.index_error)
-    if queue.settings.is_queue and (counts.lag or counts.dead or is_cut_short):
+    if queue.settings.is_queue and (counts.lag or is_cut_short):
         now_ms = share.ports.wall_ms()
-        counting = held_bytes(
-            share.partition.log, queue.progress.dead_letters, counts, now_ms, is_cut_short=is_cut_short
-        )
+        counting = held_bytes(share.partition.log, counts, now_ms, is_cut_short=is_cut_short)
         counts.held_bytes = await slices.run(counting)
     return counts
 
@@ -134,23 +131,11 @@ async def add_age(
 
 
 def held_bytes(
-    log: PartitionLog,
-    dead_letters: list[DeadLetterRange],
-    counts: ShareCounts,
-    now_ms: int,
-    *,
-    is_cut_short: bool = False,
+    log: PartitionLog, counts: ShareCounts, now_ms: int, *, is_cut_short: bool = False
 ) -> Steps[int]:
-    """Return the bytes that the queue keeps beyond the retention. With `is_cut_short`, the counts end at damage.
+    """Return the bytes that unfinished messages keep beyond the retention. Dead messages have their own alert.
 
-    A dead message's retention begins again at its death, which is normal. So it counts only if it was past the
-    retention already when it died."""
+    With `is_cut_short`, the counts end at damage."""
     old = yield from overdue_segments(log, now_ms)
-    retention_ms = log.config.dead_retention_ms
     start = counts.start_offset if counts.lag or is_cut_short else NEVER
-    for dead_range in dead_letters:
-        for offset, died_ms in recent_deaths(dead_range, retention_ms, now_ms):
-            segment = next((one for one in old if one.end_offset > offset), None)
-            if segment is not None and segment.is_overdue(retention_ms, died_ms):
-                start = min(start, offset)
     return sum(one.size for one in old if one.end_offset > start)

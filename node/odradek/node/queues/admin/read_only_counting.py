@@ -128,7 +128,6 @@ async def _count_partition(
     settings = share_settings(ports.config(), ports.image(), group_id)
     inputs = _inputs_of(ports, partition, share, state, settings)
     counts = None if inputs is None else cache.get(group_id, inputs, now_ms)
-    dead_letters: list[DeadLetterRange] = []
     if counts is None:
         fresh = await _count_anew(ports, group_id, state, partition, share, settings)
         if fresh is None:
@@ -142,8 +141,8 @@ async def _count_partition(
         ):
             cache.add(group_id, inputs, times_ms, counts)
     has_retention = log.config.retention_ms >= 0 or log.config.size_waits_for_queues
-    if has_retention and settings.is_queue and (counts.lag or counts.dead):
-        counts.held_bytes = await slices.run_if_long(held_bytes(log, dead_letters, counts, now_ms))
+    if has_retention and settings.is_queue and counts.lag:
+        counts.held_bytes = await slices.run_if_long(held_bytes(log, counts, now_ms))
     else:
         counts.held_bytes = 0  # cached counts may be from a time with a retention
     return counts

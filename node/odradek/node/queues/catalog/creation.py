@@ -263,9 +263,7 @@ async def _apply(
         removed=configs.removed,
         validate_only=validate_only,
     )
-    await topics.provide_topics(
-        call, spec.name, source, configs.dead_letter_topic, validate_only=validate_only
-    )
+    await topics.provide_topics(call, source, configs.dead_letter_topic, validate_only=validate_only)
 
 
 async def _set_offsets(call: ClientCall, name: str, topic: str, offsets: list[int], *, is_new: bool) -> None:

@@ -13,7 +13,6 @@ from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.metadata.data_levels import ARRIVAL_LEVEL
 from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
 from odradek.node.queues.catalog.configs import change_configs
-from odradek.node.queues.dead_letters.topic_limits import follows, higher_limits
 from odradek.node.queues.dead_letters.topic_names import PREFIX_SETTING, dead_letter_prefix
 from odradek.node.queues.state.settings import DEAD_LETTERS_SHARE_VERSION
 from odradek.proto.kafka.config_types import INT64_MAX
@@ -29,12 +28,12 @@ class _NeededTopic(NamedTuple):
 
 
 async def provide_topics(
-    call: ClientCall, queue: str, source: TopicSpec, dead_letter_topic: str, *, validate_only: bool
+    call: ClientCall, source: TopicSpec, dead_letter_topic: str, *, validate_only: bool
 ) -> None:
     """Create each topic, or else make it fit for the queue. Raises CallError."""
     needed = [_NeededTopic(source, "odradek.queue.enable", call.ports.log_config(source.name).queue_enable)]
     if dead_letter_topic:
-        dead_letters = _dead_letter_spec(call, queue, dead_letter_topic, source)
+        dead_letters = _dead_letter_spec(call, dead_letter_topic, source)
         is_on = call.ports.log_config(dead_letter_topic).dead_letter_group_enable
         needed.append(_NeededTopic(dead_letters, "errors.deadletterqueue.group.enable", is_on))
     for one in needed:
@@ -72,7 +71,7 @@ def check_dead_letter_topic(call: ClientCall, name: str, topic: str) -> None:
         raise CallError(ErrorCode.INVALID_REQUEST, message, field="dead_letter_topic")
 
 
-def _dead_letter_spec(call: ClientCall, queue: str, name: str, source: TopicSpec) -> TopicSpec:
+def _dead_letter_spec(call: ClientCall, name: str, source: TopicSpec) -> TopicSpec:
     """Return how to create a dead-letter topic that is as safe as the queue's topic, which may exist already."""
     defaults = call.ports.config().topic_defaults
     config = call.ports.log_config(source.name)
@@ -82,10 +81,9 @@ def _dead_letter_spec(call: ClientCall, queue: str, name: str, source: TopicSpec
             config = call.ports.config().topic_log_config(dict(source.configs))
     elif replicas is None:
         replicas = _replicas_like(call.ports.image(), found)
-    configs = dict(higher_limits(defaults, config))
-    # Only a topic that `follows` the queue may begin below the default, because a later queue may need more.
-    if config.retention_ms != defaults.retention_ms and follows(call.ports.config(), name, queue):
-        configs["retention.ms"] = str(config.retention_ms)
+    configs = {}
+    if config.max_message_bytes > defaults.max_message_bytes:
+        configs["max.message.bytes"] = str(config.max_message_bytes)
     if config.min_insync_replicas != defaults.min_insync_replicas:
         configs["min.insync.replicas"] = str(config.min_insync_replicas)
     return TopicSpec(name, partition_count=1, replication_factor=replicas, configs=configs)

@@ -13,5 +13,4 @@ Start at `dead_letters`, which runs and retries the writer for the queue's desti
 * `conversion` defines how a protocol converts a message for another queue, and `forwarding` writes the result.
   `to_queue` and `queues/moves` use both.
 * `topic_names` has the rule for the names of dead-letter topics.
-* `topic_limits` runs on the controller, and raises a dead-letter topic's limits to those of its queues' topics.
 """

@@ -97,8 +97,7 @@ class DeadLetterTopicWriter:
             dead_range = dead_letter_ranges.add(
                 queue, series, topic.topic_id, index, range(first, first + len(dead_letters))
             )
-            retention_ms = self._partition.log.config.dead_retention_ms
-            dead_letter_ranges.note_death(dead_range, min(done), retention_ms, self._ports.wall_ms())
+            dead_letter_ranges.note_death(dead_range, min(done), self._ports.wall_ms())
         for first, end in ranges_of(sorted(done)):
             queue.finish_forwarded(first, end)
 

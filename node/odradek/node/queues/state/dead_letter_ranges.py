@@ -4,17 +4,11 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from copy import copy
-from itertools import chain
 from random import Random
-from typing import Final
 
-from odradek.node.queues.state.progress import DeadLetterRange, recent_deaths
+from odradek.node.queues.state.progress import DeadLetterRange
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.proto.discards import DiscardReason
-
-_DEATHS_PER_RETENTION: Final = 8
-"""`retention.ms` has so many periods, each with one pair in `deaths`, because each write stores all pairs."""
-
 
 # -- dead letters that are written
 
@@ -62,16 +56,9 @@ def add(queue: ShareQueue, series: int, topic_id: bytes, partition: int, offsets
     return new
 
 
-def note_death(dead_range: DeadLetterRange, offset: int, retention_ms: int, now_ms: int) -> None:
-    """Add to `deaths` that a record from this offset on has died now, and drop the pairs beyond the retention."""
-    deaths = recent_deaths(dead_range, retention_ms, now_ms)
-    period_ms = retention_ms // _DEATHS_PER_RETENTION
-    if deaths:
-        last_offset, last_died_ms = deaths[-1]
-        if period_ms <= 0 or last_died_ms // period_ms >= now_ms // period_ms:
-            deaths.pop()
-            offset = min(offset, last_offset)
-    dead_range.deaths = [*chain.from_iterable(deaths), offset, now_ms]
+def note_death(dead_range: DeadLetterRange, offset: int, now_ms: int) -> None:
+    """Note that a record from this offset on has died now."""
+    dead_range.deaths = [min([offset, *dead_range.deaths[::2]]), now_ms]
 
 
 # -- dead letters that leave

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Final
 
 from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate, ShareRange
 from odradek.proto.kafka.schema import Message, Struct, array, boolean, int32, int64, uuid
+from odradek.storage.log.retention import NEVER
 from odradek.storage.queue.lanes import Cursor
 from odradek.storage.queue.skipped import Skipped
 
@@ -36,13 +38,14 @@ class DeadLetterRange(Struct):
     removed: list[int] = array(int64, "0+", tag=0)
     """The ascending offsets of the dead letters that were redriven or dropped by their id. `count` excludes them."""
     deaths: list[int] = array(int64, "0+", tag=1)
-    """Pairs of an offset in the share partition, and the time at which a record from there on died."""
+    """Pairs of an offset in the share partition and a time. The dead records are at or after the lowest offset.
+
+    This release writes one pair. Its time is that of the last death, which only earlier releases read."""
 
 
-def recent_deaths(dead_range: DeadLetterRange, retention_ms: int, now_ms: int) -> list[tuple[int, int]]:
-    """Return the pairs of `deaths` that are within the retention. Their records stay in the log, for a redrive."""
-    pairs = zip(dead_range.deaths[::2], dead_range.deaths[1::2], strict=True)
-    return [(offset, died_ms) for offset, died_ms in pairs if not 0 <= retention_ms < now_ms - died_ms]
+def first_dead(dead_letters: Iterable[DeadLetterRange]) -> int:
+    """Return the offset from which the log keeps the records of these dead letters for a redrive, or NEVER."""
+    return min((offset for one in dead_letters if one.count for offset in one.deaths[::2]), default=NEVER)
 
 
 class ShareProgress(Message, versions="0", flexible="0+"):

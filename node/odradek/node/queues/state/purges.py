@@ -34,9 +34,6 @@ def purge_untaken(queue: ShareQueue, log: LogMoment, decided_end: int, backlog: 
             yield
     queue.progress.purged_end = max(queue.progress.purged_end, end)
     queue.has_progressed = True
-    # Otherwise one dead message would keep all that is purged on disk.
-    for dead_range in queue.progress.dead_letters:
-        dead_range.deaths = []
 
 
 def _skip_to(queue: ShareQueue, offset: int) -> None:

@@ -11,6 +11,8 @@ Start at `service`. `finished` has the one rule for deleting messages, and two s
 Both leave the finished messages behind an unfinished one to `compaction`, which lists what must stay (`unfinished`) and
 has each replica remove the rest (`replica_compaction`).
 
+Dead letters stay until they are redriven or dropped, and `dead_letter_topics` deletes them after that.
+
 On the coordinators, `orphans` deletes the groups of deleted queues. On the controller, `returning_topics` gives a queue
 its topic back when that is created again.
 """

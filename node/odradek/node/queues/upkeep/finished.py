@@ -13,11 +13,10 @@ from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.admin.actions import manage
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.state.acknowledgements import ShareError
-from odradek.node.queues.state.progress import recent_deaths
+from odradek.node.queues.state.progress import first_dead
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ManageSharePartitionRequest, ShareAction, ShareCounts
-from odradek.storage.log.retention import NEVER
 
 
 class StoredCount(NamedTuple):
@@ -49,29 +48,16 @@ def first_needed(shares: ShareService, partition: LocalPartition, count: StoredC
     share = shares.loaded(count.group_id, (partition.topic_id, partition.index))
     if share is None or share.queue is not count.state:
         return 0
-    needed = [count.counts.start_offset]
+    needed = [count.counts.start_offset, first_dead(count.state.progress.dead_letters)]
     if spans := count.state.open.spans:  # a redrive may have opened a message since the count
         needed.append(spans[0].first)
-    now_ms = shares.ports.wall_ms()
-    for dead_range in count.state.progress.dead_letters:
-        needed += (
-            offset for offset, _ in recent_deaths(dead_range, partition.log.config.dead_retention_ms, now_ms)
-        )
     return min(needed)
 
 
-def holds_log_until(partition: LocalPartition, count: StoredCount) -> int:
-    """Return until when a queue that does not change needs the log's first record. That is 0 if it does not."""
-    log_start = partition.log.offsets.log_start
-    if count.counts.start_offset <= log_start:
-        return NEVER
-    retention_ms = partition.log.config.dead_retention_ms
-    until_ms = 0
-    for dead_range in count.state.progress.dead_letters:
-        for offset, died_ms in zip(dead_range.deaths[::2], dead_range.deaths[1::2], strict=True):
-            if offset <= log_start:
-                until_ms = max(until_ms, NEVER if retention_ms < 0 else died_ms + retention_ms)
-    return until_ms
+def holds_log(partition: LocalPartition, count: StoredCount) -> bool:
+    """Whether a queue needs the log's first record, which it then does until it changes."""
+    needed = min(count.counts.start_offset, first_dead(count.state.progress.dead_letters))
+    return needed <= partition.log.offsets.log_start
 
 
 def delete_finished(

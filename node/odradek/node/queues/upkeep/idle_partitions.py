@@ -9,7 +9,6 @@ idle, and is skipped until its leader learns of one of these changes:
 | a message is finished, dies, or is purged or redriven     | its own write of the queue's state      |
 | a queue's offsets are reset or deleted                    | `admin/resets`                          |
 | a queue is created, changed or deleted                    | the group's configs in the metadata     |
-| a dead message's retention ends                           | the time that the visit has set         |
 
 The notice of a reset can get lost, and nothing reports the deletion of a dead letter. So every partition is visited
 again after a day at the latest.

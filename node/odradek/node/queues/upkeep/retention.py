@@ -32,8 +32,9 @@ from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.service import ShareService
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.upkeep.compaction import QueueCompactions, Readers
+from odradek.node.queues.upkeep.dead_letter_topics import DeadLetterTrimming
 from odradek.node.queues.upkeep.expiry import ExpiryTracker, may_have_expired
-from odradek.node.queues.upkeep.finished import StoredCount, count_stored, delete_finished, holds_log_until
+from odradek.node.queues.upkeep.finished import StoredCount, count_stored, delete_finished, holds_log
 from odradek.node.queues.upkeep.idle_partitions import IdlePartitions, LogFacts
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
@@ -98,6 +99,7 @@ class RetentionUpkeep:
         self._ports = shares.ports
         self._schedule = schedule
         self._compactions = compactions
+        self._dead_letters = DeadLetterTrimming(shares.ports)
         self._led: dict[tuple[str, int], _LedPartition] = {}
         self._pending: dict[tuple[str, int], bool] = {}
         """The partitions for the next round, each with whether its retention is to be checked."""
@@ -107,12 +109,14 @@ class RetentionUpkeep:
 
     def start(self) -> None:
         self._is_running = True
+        self._dead_letters.start()
         self._schedule.on_queue_log = self._on_maintained
         slices.spawn(self._add_topics(self._ports.image().topics_by_id.values()))
 
     def stop(self) -> None:
         self._is_running = False
         self._schedule.on_queue_log = None
+        self._dead_letters.stop()
         if self._task is not None:
             self._task.cancel()
 
@@ -270,9 +274,9 @@ class RetentionUpkeep:
         counts = visit.counted.values()
         if any(one.counts.problem for one in counts):
             return 0
-        if not visit.overdue_end:
+        if not visit.overdue_end or any(holds_log(visit.led.partition, one) for one in counts):
             return NEVER
-        return max((holds_log_until(visit.led.partition, one) for one in counts), default=0)
+        return 0
 
     def _apply_retention(self, visits: Sequence[_Visit], readers: _Readers) -> Steps[None]:
         for visit in visits:

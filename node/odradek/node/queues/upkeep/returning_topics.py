@@ -35,6 +35,7 @@ from odradek.node.metadata.awaited_topics import (
     has_awaited_topics,
 )
 from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
+from odradek.node.metadata.inherited_retention import chosen_configs
 from odradek.node.metadata.records import ControllerResult, Record
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.requests.router import after
@@ -189,7 +190,7 @@ class ReturningTopics:
 
 
 def _awaited(image: MetadataImage, topic: str, queue: str, names: Iterable[str]) -> AwaitedTopic:
-    own = image.config(ResourceType.TOPIC, topic)
+    own = chosen_configs(image, topic)
     return AwaitedTopic(topic, queue, {name: own[name] for name in names if name in own})
 
 

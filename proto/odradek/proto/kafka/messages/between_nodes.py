@@ -679,6 +679,7 @@ class RestoreMetadataRequest(Request[RestoreMetadataResponse], key=10009, versio
     users: list[User] = array("User", "0+")
     awaited_topics: list[Note] = array("Note", "0+", tag=0)
     inherited_limits: list[Note] = array("Note", "0+", tag=1)
+    """Ignored. A node of 0.6.0 may send it."""
     amqp_exchanges: list[bytes] = array(octets, "0+", tag=2)
     declared_queues: list[bytes] = array(octets, "0+", tag=3)
     amqp_bindings: list[bytes] = array(octets, "0+", tag=4)

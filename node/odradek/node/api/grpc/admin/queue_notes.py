@@ -8,8 +8,7 @@ from odradek.common.slices import Steps
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import check
 from odradek.node.metadata.awaited_topics import awaited_topics
-from odradek.node.metadata.image import MetadataImage, ResourceType
-from odradek.node.queues.dead_letters.topic_limits import inherited_limits
+from odradek.node.metadata.image import MetadataImage
 from odradek.proto.kafka.messages.between_nodes import (
     ExportShardResponse,
     RestoreMetadataRequest,
@@ -30,18 +29,12 @@ def add_queue_notes(
     for awaited in awaited_topics(image):
         notes.awaited_topics.add(topic=awaited.topic, queue=awaited.queue, configs=awaited.configs)
         yield
-    for dead_letters, name, value in inherited_limits(image):
-        notes.inherited_limits.add(
-            resource_type=ResourceType.TOPIC, name=dead_letters.name, values={name: value}
-        )
-        yield
 
 
 async def store_queue_notes(own: GrpcCall, notes: pb.QueueNotes) -> None:
     """Send the notes to the controller and the coordinators. Raises StatusError."""
     asked = RestoreMetadataRequest(
-        awaited_topics=[_note(one.topic, one.configs, one.queue) for one in notes.awaited_topics],
-        inherited_limits=[_note(one.name, one.values) for one in notes.inherited_limits],
+        awaited_topics=[_note(one.topic, one.configs, one.queue) for one in notes.awaited_topics]
     )
     response = await own.send(asked)
     check(response.error_code, response.error_message)
@@ -57,7 +50,7 @@ async def store_queue_notes(own: GrpcCall, notes: pb.QueueNotes) -> None:
             check(restored.error_code, restored.error_message, group_id=queue.group_id)
 
 
-def _note(topic: str, configs: Mapping[str, str], queue: str = "") -> RestoreMetadataRequest.Note:
+def _note(topic: str, configs: Mapping[str, str], queue: str) -> RestoreMetadataRequest.Note:
     names = sorted(configs)
     return RestoreMetadataRequest.Note(
         topic=topic, queue=queue, names=names, values=[configs[one] for one in names]

@@ -21,6 +21,7 @@ from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.config.noticed import noticed_values
 from odradek.node.gateway.admin.backup_snapshot import SnapshotParts, read_parts
 from odradek.node.metadata.image import MIGRATION_NOTES, MetadataImage, ResourceType
+from odradek.node.metadata.inherited_retention import chosen_configs
 from odradek.node.queues.state.progress import progress_of
 from odradek.node.security.authentication.scram import MECHANISMS
 from odradek.proto.kafka.codec import encode_to_bytes
@@ -86,7 +87,7 @@ def _add_topics(snapshot: pb.ClusterSnapshot, parts: SnapshotParts) -> Steps[Non
             name=name,
             topic_id=topic.topic_id,
             replication_factor=len(first.replicas) - len(first.removing_replicas),
-            configs=image.config(ResourceType.TOPIC, name),
+            configs=chosen_configs(image, name),
         )
         for index in indexes:
             start = parts.starts.get((name, index)) if topic.topic_id in parts.before.topics_by_id else None

@@ -26,7 +26,6 @@ from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record
 from odradek.node.metadata.sns_tables import SnsSubscriptionRecord, SnsTopicRecord
 from odradek.node.metadata.tables import AccessKeyRecord, ScramRecord
 from odradek.node.node import Node
-from odradek.node.queues.dead_letters.topic_limits import inheriting_record
 from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
 from odradek.node.transactions.copied_commits import CopiedCommitsRecord, commits_for_backup
@@ -218,9 +217,6 @@ def _note_records(image: MetadataImage, request: RestoreMetadataRequest) -> Iter
         yield ConfigRecord.of(
             *MIGRATION_NOTES, {name: value or None for name, value in zip(one.names, one.values)}
         )
-    for one in request.inherited_limits:
-        if topic := image.topic(one.topic):
-            yield inheriting_record(topic, dict(zip(one.names, one.values)))
 
 
 def _under_its_policy(image: MetadataImage, row: Record) -> Steps[Record]:

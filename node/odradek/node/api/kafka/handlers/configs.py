@@ -40,6 +40,7 @@ from odradek.node.controller.configs.resource_definitions import client_metrics_
 from odradek.node.controller.topics.default_replicas import topic_defaults
 from odradek.node.metadata.data_levels import RULES_LEVEL, VALIDATION_LEVEL
 from odradek.node.metadata.image import Configs, ResourceType, default_min_insync
+from odradek.node.metadata.inherited_retention import chosen_configs
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.node import Node
 from odradek.node.queues.catalog.bindings import require_no_loss
@@ -65,7 +66,7 @@ from odradek.proto.kafka.messages.configs import (
     ListConfigResourcesResponse,
 )
 from odradek.proto.kafka.schema import Message
-from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, RULES
+from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_SUFFIX, DEAD_LETTER_TOPIC, RULES
 from odradek.storage.log_config import VALIDATION_CONFIGS
 
 SHARED_ENTRIES_MAX: Final = 256
@@ -127,13 +128,21 @@ def _result(
     )
 
 
-def described_topic(overrides: Configs, config: NodeConfig, replica_count: int = 1) -> list[ConfigEntry]:
-    return _topic_entries(tuple(overrides.items()), config, default_min_insync(replica_count))
+def described_topic(
+    overrides: Configs, config: NodeConfig, replica_count: int = 1, suffix: str = ""
+) -> list[ConfigEntry]:
+    """Describe a topic's configs. `suffix` is the result of `deciding_suffix`, so that topics share the result."""
+    return _topic_entries(tuple(overrides.items()), config, default_min_insync(replica_count), suffix)
+
+
+def deciding_suffix(topic: str) -> str:
+    """Return the part of a topic's name on which its defaults depend."""
+    return DEAD_LETTER_SUFFIX if topic.endswith(DEAD_LETTER_SUFFIX) else ""
 
 
 @lru_cache(maxsize=16)
 def _topic_entries(
-    overrides: tuple[tuple[str, str], ...], config: NodeConfig, default_minimum: int
+    overrides: tuple[tuple[str, str], ...], config: NodeConfig, default_minimum: int, suffix: str
 ) -> list[ConfigEntry]:
     def fitted(entry: ConfigEntry) -> ConfigEntry:
         if entry.name != "min.insync.replicas" or entry.source is not ConfigSource.DEFAULT_CONFIG:
@@ -141,7 +150,7 @@ def _topic_entries(
         text = str(default_minimum)
         return entry._replace(value=text, synonyms=((entry.name, text, entry.source),))
 
-    return list(map(fitted, topic_entries(dict(overrides), config)))
+    return list(map(fitted, topic_entries(dict(overrides), config, suffix)))
 
 
 def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[ConfigEntry] | _CodeAndMessage:
@@ -153,7 +162,9 @@ def _describe(node: Node, kind: int, name: str, wanted: set[str]) -> list[Config
             return described_topic({"cleanup.policy": "compact"}, config)
         if (topic := node.image.topic(name)) is None:
             return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"there is no topic '{name}'"
-        return described_topic(own, config, topic.fewest_replicas())
+        return described_topic(
+            chosen_configs(node.image, name), config, topic.fewest_replicas(), deciding_suffix(name)
+        )
     if kind == ResourceType.BROKER and name:
         return _other_broker(node.node_id, name) or _node_entries(node, wanted)
     if kind == ResourceType.BROKER:

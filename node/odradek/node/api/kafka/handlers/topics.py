@@ -14,7 +14,7 @@ from itertools import chain, compress
 
 from odradek.common import slices
 from odradek.common.slices import Steps, collect, release
-from odradek.node.api.kafka.handlers.configs import SHARED_ENTRIES_MAX, described_topic
+from odradek.node.api.kafka.handlers.configs import SHARED_ENTRIES_MAX, deciding_suffix, described_topic
 from odradek.node.calls.call import ClientCall
 from odradek.node.config.describe import ConfigEntry
 from odradek.node.controller.operations import ControllerError
@@ -174,9 +174,9 @@ def _created(node: Node, outcomes: list[TopicOutcome], version: int) -> Steps[Cr
 
     @lru_cache(SHARED_ENTRIES_MAX)  # one list for all topics that are alike
     def configs_of(
-        overrides: tuple[tuple[str, str], ...], replica_count: int
+        overrides: tuple[tuple[str, str], ...], replica_count: int, suffix: str
     ) -> list[CreateTopicsResponse.CreatableTopicConfigs]:
-        return list(map(shared, described_topic(dict(overrides), config, replica_count)))
+        return list(map(shared, described_topic(dict(overrides), config, replica_count, suffix)))
 
     response = CreateTopicsResponse()
     for outcome in outcomes:
@@ -190,7 +190,8 @@ def _created(node: Node, outcomes: list[TopicOutcome], version: int) -> Steps[Cr
             replication_factor=outcome.replication_factor,
         )
         if outcome.error is ErrorCode.NONE and version >= 5:
-            result.configs = configs_of(tuple(outcome.configs.items()), outcome.replication_factor)
+            overrides = tuple(outcome.configs.items())
+            result.configs = configs_of(overrides, outcome.replication_factor, deciding_suffix(result.name))
         response.topics.append(result)
     return response
 

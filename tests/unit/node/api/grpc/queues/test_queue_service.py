@@ -54,10 +54,7 @@ async def test_a_new_queue_has_its_topics_and_settings(node):
         "message.timestamp.after.max.ms": str(2**63 - 1),
         "retention.ms": "-1",
     }
-    assert topic_configs(node, "dlq.q") == {
-        "errors.deadletterqueue.group.enable": "true",
-        "retention.ms": "-1",
-    }
+    assert topic_configs(node, "dlq.q") == {"errors.deadletterqueue.group.enable": "true"}
     found = await described(queue)
     assert {
         name: getattr(found, name) for name in settings
