@@ -64,11 +64,6 @@ async def refusal_of_topic(call: ClientCall, name: str) -> CallError | None:
     return CallError(ErrorCode.INVALID_TOPIC_EXCEPTION, message, topic=name)
 
 
-async def warning_for_publisher(call: ClientCall, name: str) -> str:
-    refusal = await refusal_of_topic(call, name)
-    return "" if refusal is None else refusal.message or ""
-
-
 def aws_namesake(call: ClientCall, name: str) -> str:
     """Return which queue of SQS or topic of SNS a client may mean by a topic that does not exist, or ""."""
     image = call.ports.image()

@@ -3,7 +3,7 @@
 import grpc.aio
 import pytest
 
-from odradek.client import Admin, OdradekError
+from odradek.client import Admin, OdradekError, Producer
 from odradek.testing import Broker
 from odradek.v1 import record_service_pb2 as pb
 from odradek.v1.record_service_pb2_grpc import RecordServiceStub
@@ -38,6 +38,21 @@ async def test_the_topic_is_not_created_until_the_queue_reads_it(broker, admin):
     assert (changed.created, changed.topic_added) == (False, True)
     await publish(broker, "cashier")
     assert (await admin.describe_queue("cashier")).counts.ready == 1
+
+
+@pytest.mark.parametrize("has_topic", [False, True])
+async def test_a_producer_is_refused_also_if_the_topic_is_older_than_the_rule(
+    broker, admin, monkeypatch, has_topic
+):
+    if has_topic:
+        with monkeypatch.context() as patch:
+            patch.setattr("odradek.node.api.kafka.handlers.topics.may_be_mistaken", lambda *_: False)
+            await admin.create_topic("cashier")
+    async with Producer(broker.grpc_servers) as producer:
+        with pytest.raises(OdradekError, match=REFUSAL):
+            await producer.publish("cashier", b"v")
+    with pytest.raises(grpc.aio.AioRpcError, match=REFUSAL):
+        await publish(broker, "cashier")
 
 
 async def test_a_new_queue_may_not_pass_over_the_topic_of_its_name(admin):
