@@ -62,7 +62,7 @@ class UnretrievedFailures:
         return errors[0] if errors else None
 
 
-class Delivery(asyncio.Future[T]):
+class DeliveryFuture(asyncio.Future[T]):
     """The future that the asyncio producer returns for a record or a list."""
 
     __slots__ = ("failures",)

@@ -31,7 +31,7 @@ from odradek.client.outgoing.encoding import codec_number
 from odradek.client.outgoing.promises import ListPart, Promise
 from odradek.client.outgoing.record_checks import Checked, CheckedList, HeadersOfList, RecordChecker
 from odradek.client.producer.accumulator import BatchLimits, RecordAccumulator
-from odradek.client.producer.deliveries import Delivery, UnretrievedFailures
+from odradek.client.producer.deliveries import DeliveryFuture, UnretrievedFailures
 from odradek.client.producer.metadata import ProducerMetadata
 from odradek.client.producer.queue_topics import QueueTopics
 from odradek.client.producer.sender import Sender
@@ -264,7 +264,7 @@ class Producer(Generic[V, K]):
         Cancelling the future does not stop the delivery.
         """
         # One lookup of the running loop serves the future and the check. It is paid for every record.
-        promise: Delivery[RecordMetadata] = Delivery()
+        promise: DeliveryFuture[RecordMetadata] = DeliveryFuture()
         promise.failures = self._unretrieved
         if promise.get_loop() is not self._loop and not self._is_closed:
             check_loop(self._loop)
@@ -302,7 +302,7 @@ class Producer(Generic[V, K]):
         """
         if not self._is_closed:
             check_loop(self._loop)
-        future: Delivery[Sequence[RecordMetadata]] = Delivery()
+        future: DeliveryFuture[Sequence[RecordMetadata]] = DeliveryFuture()
         future.failures = self._unretrieved
         chosen = checked_options(options) if options else None
         listed = self._check_many(topic, values, keys, headers, partition, timestamps_ms, options=chosen)
