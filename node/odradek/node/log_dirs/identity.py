@@ -27,7 +27,7 @@ import os
 import re
 import unicodedata
 import zlib
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from typing import Final, NamedTuple
 
 from odradek.common import text_files
@@ -273,26 +273,25 @@ def identify(
             meta = meta._replace(directory_id=format_uuid(new_uuid()))
             _initialise(disk, directory, meta)
         ids[directory] = parse_uuid(str(meta.directory_id))
-        if (
-            directory in directories
-        ):  # `metadata.log.dir` may be shared, and the Raft log closes its own folder
-            _close_to_others(disk, directory)
     known = next((meta.cluster_id for meta in metas.values() if meta.cluster_id), cluster_id or "")
     for_logs = {directory: ids[directory] for directory in ids if directory in directories}
+    # Not `metadata.log.dir`, which may be shared. The Raft log closes its own folder there.
+    _close_to_others(disk, for_logs)
     return NodeIdentity(
         known, for_logs, failed, holder or planned, holder is not None, lost, ids[holder or planned]
     )
 
 
-def _close_to_others(disk: Disk, directory: str) -> None:
-    """Keep the machine's other users from the records of a log directory.
+def _close_to_others(disk: Disk, directories: Iterable[str]) -> None:
+    """Keep the machine's other users from the records of the log directories.
 
-    If the directory is not the node's own, as with the root of a Kubernetes volume, each entry is closed instead."""
-    with contextlib.suppress(DiskError):  # the directory's first write reports a failed disk
-        if not disk.make_private(directory):
-            for name in disk.listdir(directory):
-                with contextlib.suppress(DiskError):  # such as a read-only folder of snapshots
-                    disk.make_private(f"{directory}/{name}")
+    If one is not the node's own, as with the root of a Kubernetes volume, each of its entries is closed instead."""
+    for directory in directories:
+        with contextlib.suppress(DiskError):  # the directory's first write reports a failed disk
+            if not disk.make_private(directory):
+                for name in disk.listdir(directory):
+                    with contextlib.suppress(DiskError):  # such as a read-only folder of snapshots
+                        disk.make_private(f"{directory}/{name}")
 
 
 def _holder_of_metadata(found: Mapping[str, _Content]) -> str | None:
