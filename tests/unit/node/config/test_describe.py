@@ -46,7 +46,7 @@ def test_a_topic_config_without_a_broker_setting():
 def test_a_dead_letter_topic_shows_no_limit_of_the_cluster_that_it_ignores():
     config = NodeConfig({"log.retention.hours": "1", "log.retention.bytes": "5"})
     dead_letters = {"errors.deadletterqueue.group.enable": "true"}
-    assert _topic("retention.ms", dead_letters, config).value == "604800000"
+    assert _topic("retention.ms", dead_letters, config).value == "-1"
     assert _topic("retention.bytes", dead_letters, config).value == "-1"
     assert _topic("retention.bytes", dead_letters | {"retention.bytes": "7"}, config).value == "7"
 

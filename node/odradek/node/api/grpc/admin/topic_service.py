@@ -24,6 +24,7 @@ from odradek.node.metadata.image import (
     default_min_insync,
     is_under_replicated,
 )
+from odradek.node.metadata.inherited_retention import chosen_configs
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.queues.catalog.mistaken_names import aws_namesake
 from odradek.node.requests.api import Operation, Resource
@@ -54,7 +55,7 @@ async def list_topics(call: GrpcCall, request: pb.ListTopicsRequest) -> pb.ListT
         for name in page:
             topic = _topic(by_name[name])
             if request.include_configs and is_allowed(call, Operation.DESCRIBE_CONFIGS, name):
-                topic.configs.update(call.node.image.config(ResourceType.TOPIC, name))
+                topic.configs.update(chosen_configs(call.node.image, name))
                 given = call.node.log_config(name).min_insync_replicas
                 topic.min_in_sync_replicas = given or default_min_insync(by_name[name].fewest_replicas())
             elif request.include_configs:
@@ -69,7 +70,7 @@ async def list_topics(call: GrpcCall, request: pb.ListTopicsRequest) -> pb.ListT
 async def get_topic(call: GrpcCall, request: pb.GetTopicRequest) -> pb.GetTopicResponse:
     topic = _topic(_existing(call, "GetTopic", required(request.name, "name")))
     if is_allowed(call, Operation.DESCRIBE_CONFIGS, request.name):
-        topic.configs.update(call.node.image.config(ResourceType.TOPIC, request.name))
+        topic.configs.update(chosen_configs(call.node.image, request.name))
     return pb.GetTopicResponse(topic=topic)
 
 
