@@ -219,7 +219,7 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
     "ProduceResponse.PartitionProduceResponse": [
         {"name": "IsDuplicate", "type": "bool", "versions": "9+", "taggedVersions": "9+", "tag": 10_000},
     ],
-    # See `gateway/consume/new_partitions` in the node.
+    # See `gateway/consume/first_start` in the node.
     "OffsetCommitRequest": [
         {"name": "IsStart", "type": "bool", "versions": "8+", "taggedVersions": "8+", "tag": 10_000},
     ],
