@@ -5,6 +5,8 @@ A line is `KIND NAME: WORDS`, and a release's file has the words that it added. 
     0:topic   the first positional parameter      .topic    an attribute or an enum member
     topic=    a keyword parameter                 is:Error  a base class, or a type
     needs:x   a required parameter or flag. This word is the opposite: it may go, but must not be added.
+
+`withdrawn.txt` has the promises that were broken on purpose, each as `no-longer-WORD`. The changelog says why.
 """
 
 import argparse
@@ -77,10 +79,10 @@ def breaks(recorded, surface):
         if name not in surface:
             yield f"{name} is gone"
             continue
-        if lost := [word for word in words - surface[name] if not word.startswith(("needs:", "no-longer-"))]:
+        promised = {word for word in words if f"no-longer-{word}" not in words}
+        if lost := [word for word in promised - surface[name] if not word.startswith(("needs:", "no-longer-"))]:
             yield f"{name} has lost {' '.join(sorted(lost))}"
-        allowed = {word for word in words if f"no-longer-{word}" not in words}
-        if needed := [word for word in surface[name] - allowed if word.startswith("needs:")]:
+        if needed := [word for word in surface[name] - promised if word.startswith("needs:")]:
             yield f"{name} now {' '.join(sorted(needed))}"
 
 

@@ -83,7 +83,7 @@ RELEASES: Final = {
     "0.4.0": ReleaseData(format=15, level=15),
     "0.5.0": ReleaseData(format=22, level=22),
     "0.6.0": ReleaseData(format=23, level=23),
-    "0.7.0": ReleaseData(format=23, level=23),
+    "0.7.0": ReleaseData(format=24, level=23),
 }
 HIGHEST_LEVEL: Final = max(release.level for release in RELEASES.values())
 """The highest level that this node supports, at which a new cluster begins."""
