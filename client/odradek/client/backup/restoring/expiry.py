@@ -198,7 +198,7 @@ def expiries_of(
     found = {
         name: TopicExpiry(
             name,
-            with_defaults(own, defaults),
+            with_defaults(own, defaults, name),
             plan.snapshot.time_ms,
             now_ms,
             inherits_size=_BY_SIZE not in own,

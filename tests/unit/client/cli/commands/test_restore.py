@@ -199,15 +199,6 @@ def test_a_worker_that_fetches_during_the_restore_gets_only_what_waited(broker, 
 
 
 @ci
-def test_dead_letters_inherit_no_limit_from_a_topic_that_is_being_restored(broker, admin, run):
-    broker.create_topic("t", 1, {"internal.restore.id": "x"})
-    run("queue create q --topic t", "queue create u")
-    run("config set topic:t retention.ms=-1", "config set topic:u retention.ms=-1")
-    wait_until(lambda: admin.get_topic("dlq.u").configs.get("retention.ms") == "-1", 10, "a check")
-    assert admin.get_topic("dlq.q").configs.get("retention.ms") != "-1"
-
-
-@ci
 @pytest.mark.usefixtures("_saved_queue")
 def test_the_letter_of_a_message_that_the_time_cuts_off_is_not_redriven(broker, admin, run):
     stop = round(time.time() * 1000)
@@ -299,22 +290,16 @@ def test_a_member_that_keeps_the_deleted_topic_stops_the_restore(broker, admin, 
 
 
 @ci
-def test_a_new_cluster_remembers_deleted_queues_awaited_topics_and_inherited_limits(broker, admin, run):
-    def retention(admin):
-        return int(admin.get_topic("dlq.limited").configs.get("retention.ms", 0)) // DAY_MS
-
-    run("queue create q --topic t", "queue create waiting", "topic delete waiting", "queue create limited")
+def test_a_new_cluster_remembers_deleted_queues_and_awaited_topics(broker, run):
+    run("queue create q --topic t", "queue create waiting", "topic delete waiting")
     put(broker, "t", b"before")
-    run("queue delete q", "config set topic:limited retention.ms=20d")
+    run("queue delete q")
     put(broker, "t", b"after")
-    wait_until(lambda: retention(admin) == 20, 10, "the inherited limit")
-    run("config set topic:limited retention.ms=10d", "save")
+    run("save")
     with BrokerThread(grpc=True, settings=SETTINGS) as new, new.admin() as other:
         run("restore", "queue create q --topic t", "topic create waiting", at=new)
         assert (counts(other), work(new, 1)) == ((1, 0), [b"after"])
         assert other.get_topic("waiting").configs["odradek.queue.enable"] == "true"
-        run("config set topic:limited retention.ms=30d", at=new)
-        wait_until(lambda: retention(other) == 30, 10, "the inherited limit")
 
 
 @ci
@@ -341,101 +326,27 @@ def test_unread_records_that_would_expire_are_named_and_can_be_kept(broker, admi
     assert [admin.get_topic(one).configs["retention.ms"] for one in ("t", "unasked")] == ["-1", "604800000"]
 
 
-def own_retention_days(admin, topic):
-    retention_ms = admin.get_topic(topic).configs.get("retention.ms")
-    return retention_ms and int(retention_ms) // DAY_MS
-
-
-def wait_for_dead_letter_days(admin, days):
-    wait_until(lambda: own_retention_days(admin, "dlq.billing") == days, 20, f"{days} days")
-
-
 def commands_in(said):
     return re.findall(r"odradek (config .+)", said)
 
 
-def keep_expired_of_billing(broker, run, deleted="billing dlq.billing", meanwhile=(), options=""):
+def keep_expired_of_billing(broker, run, deleted):
     """Restores the queue `billing` after 40 days, with a message and a dead letter. Returns the printed commands."""
     put(broker, "billing", b"rejected")
     with broker.queue_consumer("billing") as worker:
         worker.reject(worker.receive(20_000))
     put(broker, "billing", b"waiting")
-    run("save", f"topic delete {deleted}", *meanwhile)
+    run("save", f"topic delete {deleted}")
     broker.advance_clock(40 * 86_400)
-    return commands_in(run(f"restore --topic billing --keep-expired {options}"))
+    return commands_in(run("restore --topic billing --keep-expired"))
 
 
 @ci
 @pytest.mark.parametrize("deleted", ["billing", "billing dlq.billing"])
-@pytest.mark.parametrize("days", [None, 1, 30])
-def test_after_the_keeping_a_dead_letter_topic_follows_its_queue_as_before(broker, admin, run, deleted, days):
-    run("topic create billing" + (f" -c retention.ms={days}d" if days else ""), "queue create billing")
-    commands = keep_expired_of_billing(broker, run, deleted)
-    wait_for_dead_letter_days(admin, -1)
-    run(*commands)
-    assert [own_retention_days(admin, one) for one in ("billing", "dlq.billing")] == [days, days]
-    run("config set topic:billing retention.ms=200d")
-    wait_for_dead_letter_days(admin, 200)
-
-
-@ci
-def test_after_the_keeping_a_dead_letter_topic_follows_a_new_retention_of_its_queue(broker, admin, run):
-    run("topic create billing -c retention.ms=10d", "queue create billing")
-    commands = keep_expired_of_billing(broker, run, "billing", options="-c retention.ms=30d")
-    wait_for_dead_letter_days(admin, -1)
-    run(*commands)
-    wait_for_dead_letter_days(admin, 30)
-
-
-@ci
-def test_after_the_keeping_a_dead_letter_topic_follows_a_queue_that_keeps_less(broker, admin, run):
-    run("queue create billing", "config set topic:billing retention.ms=50d")
-    wait_for_dead_letter_days(admin, 50)
-    run("config set topic:billing retention.ms=10d")
-    commands = keep_expired_of_billing(broker, run)
-    wait_for_dead_letter_days(admin, -1)
-    run(*commands, "config set topic:billing retention.ms=200d")
-    wait_for_dead_letter_days(admin, 200)
-
-
-@ci
-@pytest.mark.parametrize("deleted", ["billing", "billing dlq.billing"])
-@pytest.mark.parametrize("days", [10, 90])
-def test_after_the_keeping_a_dead_letter_topic_has_its_own_retention(broker, admin, run, deleted, days):
-    run("queue create billing", f"config set topic:dlq.billing retention.ms={days}d")
-    assert keep_expired_of_billing(broker, run, deleted) == [
-        "config delete topic:billing retention.ms",
-        f"config set topic:dlq.billing retention.ms={days * DAY_MS}",
-    ]
-
-
-@ci
-@pytest.mark.parametrize(("name", "named"), [("dlq.other", ["dlq.other"]), ("dlq.$(missing)", [])])
-def test_the_keeping_names_the_dead_letter_topic_that_the_queue_has_now(broker, run, name, named):
-    run("queue create billing", "queue create other")
-    change = f"config set group:billing errors.deadletterqueue.topic.name={name}"
-    commands = keep_expired_of_billing(broker, run, "billing", meanwhile=[change])
-    assert commands == [f"config delete topic:{one} retention.ms" for one in ("billing", *named)]
-
-
-@ci
-@pytest.mark.parametrize("options", ["", "--no-groups"])
-def test_the_keeping_names_each_dead_letter_topic_after_the_topics_that_it_follows(broker, run, options):
-    run("queue create billing", "queue create audit --topic dlq.billing")
-    commands = keep_expired_of_billing(broker, run, "billing", options=options)
-    topics = "billing", "dlq.billing", "dlq.audit"
-    assert commands == [f"config delete topic:{one} retention.ms" for one in topics]
-
-
-@ci
-def test_no_command_of_a_second_keeping_lifts_a_limit(broker, admin, run):
-    run("queue create billing", "queue create other --dead-letter-topic dlq.billing")
-    put(broker, "other", b"waiting")
-    keep_expired_of_billing(broker, run, "billing other")
-    wait_for_dead_letter_days(admin, -1)
-    said = run("restore --topic other --keep-expired")
-    assert commands_in(said) == ["config delete topic:other retention.ms"]
-    assert "# dlq.billing has no limit for retention.ms: if an earlier restore lifted it" in said
+def test_the_keeping_lifts_no_limit_of_a_dead_letter_topic_that_has_none(broker, admin, run, deleted):
+    run("queue create billing")
+    assert keep_expired_of_billing(broker, run, deleted) == ["config delete topic:billing retention.ms"]
+    assert "retention.ms" not in admin.get_topic("dlq.billing").configs
 
 
 @ci
