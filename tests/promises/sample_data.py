@@ -50,6 +50,7 @@ NOTES = {"brokers of-kafka": '[["kafka", 9092]]'}
 POLICY = AmqpPolicy("short", "^newest$", {"max-length": 2}, virtual_host="rules")
 VHOST = {"name": "typed", "metadata": {"description": "Shop", "tags": ["eu"], "default_queue_type": "quorum"}}
 COPIED = Committer("sink-0-3", producer_id=7_000, producer_epoch=2)
+LATECOMER = {"topic_pattern": "later-.*", "group_id": "latecomer", "offset_reset": "latest"}
 HASHED_TO_LEFT = [0, 2]
 """Of the keys 0 to 9. Another hash would move keys to other queues in an upgrade."""
 CONFIGS = [
@@ -78,6 +79,7 @@ def store(release, folder):
         fill_format_21(broker)
         fill_format_22(broker)
         fill_format_23(broker)
+        fill_format_24(broker)
         broker.run(_call(broker, SetMigrationNotesRequest(notes=NOTES)))
         for verb in "create", "unwatch":  # the note of the backup would name a temporary folder
             assert main(["backup", verb, str(folder / "backup"), "-s", broker.grpc_servers]) == 0
@@ -451,6 +453,19 @@ def check_format_23(broker):
     subscriptions = broker.broker._server._node.image.sns_subscriptions.values()
     (row,) = [one for one in subscriptions if one.topic == "returns"]
     assert (row.principal, row.subscriber) == ("", "User:ANONYMOUS")
+
+
+def fill_format_24(broker):
+    """Store the first start of a group that begins at `latest`, and has no partition yet."""
+    with broker.consumer(**LATECOMER) as consumer:
+        assert not consumer.poll(timeout_ms=1000)
+
+
+def check_format_24(broker):
+    with broker.producer() as producer:
+        producer.publish("later-1", b"while the group was away")
+    with broker.consumer(**LATECOMER) as consumer:
+        assert [one.value for one in consumer.poll(timeout_ms=30_000)] == [b"while the group was away"]
 
 
 def _receive(sqs, queue, hidden_s=7200, wait_s=20):

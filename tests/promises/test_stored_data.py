@@ -59,6 +59,7 @@ from odradek.testing import Broker, BrokerThread
 RELEASES = sorted(path.name.removesuffix(".tar.xz") for path in sample_data.FOLDER.glob("release-*"))
 SINCE_0_5 = RELEASES[RELEASES.index("release-0.5.0") :]
 SINCE_0_6 = RELEASES[RELEASES.index("release-0.6.0") :]
+SINCE_0_7 = RELEASES[RELEASES.index("release-0.7.0") :]
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 KEY_LOGINS = {
     "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,AWS:SASL_PLAINTEXT",
@@ -168,6 +169,14 @@ def test_what_format_23_adds_comes_back(archive, form, tmp_path, monkeypatch):
         if form == "backup":
             assert restore(tmp_path / form, broker) == 0
         sample_data.check_format_23(broker)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("archive", SINCE_0_7)
+def test_what_format_24_adds_comes_back(archive, tmp_path):
+    unpack(archive, tmp_path)
+    with BrokerThread(settings=sample_data.SETTINGS, data=tmp_path / "killed", grpc=True) as broker:
+        sample_data.check_format_24(broker)
 
 
 @pytest.mark.ci
