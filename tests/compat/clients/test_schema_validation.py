@@ -100,10 +100,12 @@ def test_the_python_client_fails_only_the_invalid_records_of_a_batch(broker, top
         first = producer.send(topic, good + b"1")
         listed = producer.send_many(topic, [JSON, good + b"2", bytes(5), good + b"3"])
         alone = producer.send(topic, JSON)
-        producer.flush()
+        with pytest.raises(InvalidRecordError):
+            producer.flush()
         only_invalid = producer.send_many(topic, [JSON] * 1500)
         last = producer.send(topic, good + b"4")
-        producer.flush()
+        with pytest.raises(SendFailedError):
+            producer.flush()
     with pytest.raises(InvalidRecordError, match=f"subject '{topic}-value', and it does not begin"):
         alone.result()
     with pytest.raises(SendFailedError) as raised:
