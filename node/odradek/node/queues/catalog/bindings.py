@@ -14,7 +14,7 @@ from odradek.node.calls.call import CallError, ClientCall, check
 from odradek.node.config.group_configs import group_configs
 from odradek.node.controller.configs.configs import ConfigAlteration, ConfigOperation, changed
 from odradek.node.metadata import guards
-from odradek.node.metadata.image import ResourceType
+from odradek.node.metadata.image import NO_LEADER, ResourceType
 from odradek.node.queues.catalog import lookup
 from odradek.node.queues.catalog.spec import BindingChange, ChangedBindings
 from odradek.node.requests.api import Operation
@@ -30,7 +30,7 @@ from odradek.proto.queue_configs import BINDINGS
 from odradek.proto.routes import Bindings, parse_bindings
 
 _REQUESTS_AT_ONCE: Final = 16
-_LEADERS_S: Final = 5.0
+_LEADERS_S: Final = 3.0
 _TIMEOUT_PART: Final = 0.25
 """The leaders get `_LEADERS_S` to answer, but at most this part of the call's time."""
 
@@ -157,7 +157,7 @@ async def _ask_leaders(
         return []
     router = call.ports.router
     responses = [ManageSharePartitionResponse()] * len(found.partitions)
-    indexes = iter(range(len(responses)))
+    indexes = (index for index, partition in enumerate(found.partitions) if partition.leader != NO_LEADER)
     deadline_s = call.now_s() + min(_LEADERS_S, _TIMEOUT_PART * call.timeout_ms() / 1000)
 
     async def ask() -> None:

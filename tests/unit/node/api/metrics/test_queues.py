@@ -151,6 +151,7 @@ async def test_a_queue_shows_what_it_holds_back_until_its_messages_are_finished(
         await broker.wait_for_records("dlq.a")
         assert (await scrape())["held_bytes a a 0"] == 0
         await broker.advance_clock(7200)
+        await admin.purge_queue("a", dead=True)
         await until(lambda: broker.records("a"), lambda records: len(records) == 1)
         assert (await scrape())["held_bytes a a 0"] == (await admin.describe_queue("a")).counts.held_bytes > 0
         await admin.purge_queue("a")

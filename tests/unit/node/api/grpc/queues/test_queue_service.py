@@ -10,11 +10,17 @@ from tests.support.in_process.stream_node import on_node
 from odradek.node.api.grpc.admin import config_service, topic_service
 from odradek.node.api.grpc.queues import queue_descriptions, queue_service
 from odradek.node.api.grpc.refusal import StatusError, with_statuses
+from odradek.node.calls.call import ClientCall
 from odradek.node.metadata import guards
 from odradek.node.metadata.image import ResourceType
 from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
 from odradek.node.queues.catalog.deletion import delete_queue
 from odradek.proto.kafka.errors import ErrorCode as E
+from odradek.proto.kafka.messages.between_nodes import (
+    ManageSharePartitionRequest,
+    ManageSharePartitionResponse,
+    ShareAction,
+)
 from odradek.proto.kafka.messages.classic_group import DeleteGroupsRequest
 from odradek.proto.kafka.messages.share import DeleteShareGroupOffsetsRequest
 from odradek.v1 import queue_service_pb2 as pb
@@ -39,6 +45,36 @@ def delete(node):
 
 async def starts(queue):
     return [one.start_offset for one in (await described(queue)).partitions]
+
+
+@pytest.mark.parametrize(
+    ("failing", "text", "left"),
+    [
+        ((ShareAction.DESCRIBE, ShareAction.PURGE), "nothing was dropped", 2),
+        ((ShareAction.PURGE,), "has dropped 1 ", 1),
+    ],
+)
+@on_node
+async def test_a_purge_without_a_leader_says_what_it_has_dropped(node, monkeypatch, failing, text, left):
+    send = ClientCall.send_as_node
+
+    async def without_leader(call, asked):
+        if (
+            isinstance(asked, ManageSharePartitionRequest)
+            and asked.partition == 1
+            and asked.action in failing
+        ):
+            return ManageSharePartitionResponse(error_code=E.LEADER_NOT_AVAILABLE)
+        return await send(call, asked)
+
+    queue = await Queue(node.services).create(partition_count=2)
+    for partition in 0, 1:
+        await queue.publish(b"v", partition=partition)
+    with monkeypatch.context() as patch:
+        patch.setattr(ClientCall, "send_as_node", without_leader)
+        with pytest.raises(StatusError, match=f"partition 1 of topic 'q' has no leader: .*{text}"):
+            await queue.ask("purge")
+    assert await queue.counts() == {"ready": left}
 
 
 @on_node
