@@ -80,7 +80,9 @@ def breaks(recorded, surface):
             yield f"{name} is gone"
             continue
         promised = {word for word in words if f"no-longer-{word}" not in words}
-        if lost := [word for word in promised - surface[name] if not word.startswith(("needs:", "no-longer-"))]:
+        if lost := [
+            word for word in promised - surface[name] if not word.startswith(("needs:", "no-longer-"))
+        ]:
             yield f"{name} has lost {' '.join(sorted(lost))}"
         if needed := [word for word in surface[name] - promised if word.startswith("needs:")]:
             yield f"{name} now {' '.join(sorted(needed))}"

@@ -100,7 +100,7 @@ def test_an_alias_whose_target_has_had_its_name_cannot_read_it(clients):
     clients.grpc("CreateQueue", queue="amqp.taken", topic=OTHER_TOPIC, dead_letter_topic="dlq.all")
     other = amqp(clients, "other")
     other.declare("alias", {"x-odradek-queue": "amqp.taken"})
-    clients.grpc("DeleteGroup", group_id="amqp.taken")
+    clients.grpc("DeleteQueue", queue="amqp.taken")
     owner = owner_of(clients, "taken")
     with pytest.raises(Closed, match=DENIED):
         other.get("alias")

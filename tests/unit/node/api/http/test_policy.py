@@ -76,9 +76,11 @@ async def test_read_only_changes_nothing_and_shows_no_password(start):
 )
 async def test_the_address_and_the_logins_decide(start, with_logins, address, mode, has_logins, is_read_only):
     settings = {"odradek.http.listener": f"{address}:0", "odradek.http.api": mode}
-    api = (await start((with_logins if has_logins else {}) | settings)).with_headers(
-        authorization=basic("root")
-    )
+    if has_logins:
+        settings = (
+            with_logins | settings | {"listener.name.http.sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-512"}
+        )
+    api = (await start(settings)).with_headers(authorization=basic("root"))
     assert (await api.ok("/console/session"))["readOnly"] is is_read_only
     assert (await api.post("CreateTopic", {"name": "t"})).status == (403 if is_read_only else 200)
     said = api.server.http_access
