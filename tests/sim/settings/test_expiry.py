@@ -6,6 +6,7 @@ from tests.sim.settings.stage import Stage
 
 from odradek.node.calls.named_producers import producer_id_of
 from odradek.node.coordinator.config import _FIELDS
+from odradek.node.groups.commands import STARTED_MARK
 from odradek.proto.kafka.record_batch import TRANSACTIONAL
 
 A_MINUTE = {"offsets.retention.minutes": "1", "offsets.retention.check.interval.ms": "1000"}
@@ -73,6 +74,35 @@ def test_without_the_setting_an_offset_stays_until_its_log_begins_after_it(broke
         assert has_offset(stage)
         delete_before(3)
         assert not has_offset(stage) and not stage.ask("LIST_GROUPS").groups
+
+
+@pytest.mark.parametrize("reason", ["offset", "member"])
+def test_the_mark_of_a_first_start_stays_as_long_as_its_group(reason, monkeypatch):
+    monkeypatch.setitem(_FIELDS, "offsets.retention.minutes", ("offsets_retention_ms", 1))  # ten seconds
+
+    def has_mark():
+        topics = [{"name": STARTED_MARK, "partition_indexes": [0]}]
+        (topic,) = stage.ask("OFFSET_FETCH", 7, group_id="t", topics=topics).topics
+        return topic.partitions[0].committed_offset >= 0
+
+    with Stage({"offsets.retention.check.interval.ms": "1000"}) as stage:
+        stage.create("t")
+        mark = [{"name": STARTED_MARK, "partitions": [{}]}]
+        stage.ask("OFFSET_COMMIT", 9, group_id="t", topics=mark, is_start=True)
+        if reason == "offset":
+            commit(stage)
+        else:
+            member = Member(stage, "consumer", "t")
+        stage.wait(15)
+        assert has_mark()
+
+        if reason == "offset":
+            stage.ask("DELETE_TOPICS", 5, topic_names=["t"], timeout_ms=5000)
+        else:
+            member.epoch = -1
+            assert not member.beat().error_code
+        stage.wait(15)
+        assert not has_mark() and not stage.ask("LIST_GROUPS").groups
 
 
 @pytest.mark.parametrize(

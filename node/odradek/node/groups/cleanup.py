@@ -19,7 +19,7 @@ from typing import Final
 from odradek.common.slices import Steps, finish
 from odradek.node.coordinator.config import CoordinatorConfig
 from odradek.node.coordinator.result import MachineContext, Result
-from odradek.node.groups.commands import CommittedOffset
+from odradek.node.groups.commands import STARTED_MARK, CommittedOffset
 from odradek.node.groups.group import AnyGroup
 from odradek.node.groups.pending import clearing_record
 from odradek.node.groups.ports import GroupPorts
@@ -192,6 +192,8 @@ class OffsetCleanup:
     def _is_expired(self, group: AnyGroup, topic: str, partition: int, committed: CommittedOffset) -> bool:
         if (base_ms := group.unused_since_ms(topic, committed)) is None:
             return False
+        if topic == STARTED_MARK and (not group.is_empty or len(self._stored.offsets_of(group.group_id)) > 1):
+            return False  # it goes last, because the other offsets may yet go with their topics
         if committed.expire_timestamp_ms != NO_TIMESTAMP:
             return committed.expire_timestamp_ms <= self._now.wall_ms
         if self._now.wall_ms < base_ms + self._config.offsets_retention_ms:
