@@ -31,7 +31,8 @@ async def check_growth(call: ClientCall, asked: CreatePartitionsRequest.CreatePa
         raise CallError(
             ErrorCode.POLICY_VIOLATION,
             f"topic '{name}' is compacted and has records: with more partitions, new values and tombstones would miss"
-            f" the old records of their keys. Create a topic with {asked.count} partitions, and copy the records:"
+            f" the old records of their keys. Copy the records to a new topic:"
+            f" `odradek topic create NEW -p {asked.count} -c cleanup.policy=compact`, then"
             f" `odradek consume {name} -e -f json | odradek produce NEW -f json --partitioner murmur2`",
             topic=name,
         )

@@ -86,4 +86,5 @@ def test_a_compacted_topic_gets_more_partitions_only_while_it_is_empty(odradek):
     for flags in (), ("--dry-run",):
         refused = odradek("topic", "add-partitions", "t-table", "-n", "1", *flags)
         assert refused.code == exits.FAILED and "is compacted and has records" in refused.err
+        assert "create NEW -p 3 -c cleanup.policy=compact" in refused.err
     assert "t-table: 2 partitions" in odradek("topic", "describe", "t-table").out
