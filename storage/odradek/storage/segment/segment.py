@@ -651,7 +651,7 @@ class Segment:
         `data` has them and the start of the next header. If it `verifies`, untrusted CRCs must be right too."""
         assert position < stop, f"nothing to check from byte {position} to {stop} of {self.path}"
         length = stop - position
-        verifies = verifies and not self.trusted.covers(position, stop)
+        verifies = verifies and not self._is_trusted(position, stop)
         order = BatchOrder(length, self.next_offset, verifies)
         if not order.take(bytes(data) if verifies else data, length):
             self._hints.clear()
@@ -660,6 +660,12 @@ class Segment:
             self.trusted.add(position, stop, self._size)
         batches = data if stop == self._size else memoryview(data)[:length]
         return without_empty(batches, order.empty) if order.empty and skips_empty else batches
+
+    def _is_trusted(self, position: int, stop: int) -> bool:
+        """Only a reader that keeps up may trust the last bytes, because a read there notices no cache miss."""
+        if self._size - position <= _FRESH_BYTES:
+            return position >= self.trusted.followed_from
+        return self.trusted.covers(position, stop)
 
     def _end_of_last(self, pread: Read, offset: int, position: int, stop: int, end_offset: int) -> int:
         """Return where the last whole batch between `position` and `stop` ends, or where corruption begins."""

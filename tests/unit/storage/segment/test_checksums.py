@@ -150,6 +150,18 @@ def test_bytes_that_may_have_left_the_page_cache_are_verified_again(event, offse
     assert len(_read(log, 0)) == offset * SIZE and log.damaged_offset == offset
 
 
+def test_a_small_log_is_verified_again_because_its_reads_notice_no_cache_miss():
+    storage = Storage()
+    log = storage.open(LogConfig())
+    for _ in range(2):
+        append(log, value=VALUE)
+    storage.flush()
+    assert len(_read(log, 0)) == 2 * SIZE
+    _rot(storage, 1)
+    storage.memory.evict()
+    assert len(_read(log, 0, on_ready=Mock())) == SIZE
+
+
 def test_a_queue_can_learn_the_extent_of_a_damaged_batch():
     storage, log = _filled()
     _rot(storage, 3)
