@@ -346,8 +346,10 @@ class FetchReader:
             return PartitionRead(read.asked, ErrorCode.KAFKA_STORAGE_ERROR)
         end = read.end_offset
         on_ready = fetch.on_read_ready if fetch.disk_waits_left else None
-        if is_follower:
-            records = log.local.read(offset, limit, end, may_exceed_limit, on_ready, fetch.copy_room)
+        if is_follower:  # which verifies the checksums itself: see `check_refused`
+            records = log.local.read(
+                offset, limit, end, may_exceed_limit, on_ready, fetch.copy_room, verifies=False
+            )
         else:
             records = read_for_consumer(log, offset, limit, end, may_exceed_limit, on_ready, fetch.copy_room)
         if records is None:

@@ -487,10 +487,12 @@ class LocalLog:
         copied_max: int | None,
         skips_empty: bool = False,
         may_have_gaps: bool = False,
+        verifies: bool = True,
     ) -> Buffer | Region | ErrorCode | None:
         """Read whole batches from `offset` on, like `PartitionLog.read`.
 
-        `skips_empty` omits the batches that compaction has emptied, and `may_have_gaps` says to expect some."""
+        `skips_empty` omits the batches that compaction has emptied, and `may_have_gaps` says to expect some.
+        Without `verifies`, the reader checks the CRCs itself, and its read makes no later one trust the bytes."""
         log_end = self.offsets.log_end
         if not self.offsets.log_start <= offset <= log_end:
             return ErrorCode.OFFSET_OUT_OF_RANGE
@@ -506,7 +508,7 @@ class LocalLog:
         may_block = on_ready is None
         try:
             found = self.segments.read(
-                offset, max_bytes, end, min_one_batch, may_block, copied_max, skips_empty
+                offset, max_bytes, end, min_one_batch, may_block, copied_max, skips_empty, verifies
             )
             self._is_followed = len(found) <= SMALL_WRITE_BYTES
             if not found:
@@ -518,16 +520,17 @@ class LocalLog:
 
             # The records are too many to copy, so they stay in their file until they are sent.
             assert copied_max is not None, f"the bytes {found} of {self.path} were not copied"
-            region = Region(
-                self.log_dir, self.segments, offset, found, skips_empty, end, self.offsets.high_watermark
-            )
+            committed = self.offsets.high_watermark
+            region = Region(self.log_dir, self.segments, offset, found, skips_empty, end, committed, verifies)
             has_gaps = may_have_gaps or self.cleaned.compacted_end > 0
             if not region.shorten(may_block, has_gaps=has_gaps) or len(region) > max(copied_max, 0):
                 return region
 
             # A region ends before an empty or misplaced batch. If that leaves little, a copy gets further.
             max_bytes = min(max_bytes, max(copied_max, _COPIED_BYTES_MIN))
-            return self.read(offset, max_bytes, end_offset, min_one_batch, on_ready, None, skips_empty)
+            return self.read(
+                offset, max_bytes, end_offset, min_one_batch, on_ready, None, skips_empty, verifies=verifies
+            )
         except NotCachedError as miss:
             assert on_ready is not None, f"a read that may block has missed the page cache: {miss}"
             self.segments[self.segments.number_of(offset)].trusted.on_cache_miss(miss.offset + miss.length)

@@ -69,6 +69,7 @@ class Region:
         skips_empty: bool,
         end_offset: int,
         high_watermark: int,
+        verifies: bool,
     ) -> None:
         self._log_dir = log_dir
         self._segments = segments
@@ -79,8 +80,8 @@ class Region:
         self._position = positions.start
         self._stop = positions.stop
         self._end = segment.size  # fixed now for the order check, because the segment may grow
-        is_trusted = segment.trusted.covers(self._start, self._stop)
-        self._order = BatchOrder(len(positions), segment.next_offset, verifies=not is_trusted)
+        verifies = verifies and not segment.trusted.covers(self._start, self._stop)
+        self._order = BatchOrder(len(positions), segment.next_offset, verifies)
         self._skips_empty = skips_empty
         self._has_waited = False
         self.is_committed = min(end_offset, segment.next_offset) <= high_watermark

@@ -69,7 +69,10 @@ class Runs:
         self._log_bytes = 0
 
     def read_batches(self, offset: int, max_bytes: int) -> Buffer | ErrorCode:
-        found = self.local.read(offset, max_bytes, self.local.offsets.log_end, True, None, None)
+        """Return batches whose checksums may be wrong. Indexing checks them, but a run's file outlasts such damage."""
+        found = self.local.read(
+            offset, max_bytes, self.local.offsets.log_end, True, None, None, verifies=False
+        )
         assert found is not None and not isinstance(found, Region), found
         return found
 

@@ -148,12 +148,15 @@ class Segments:
         may_block: bool = True,
         copied_max: int | None = None,
         skips_empty: bool = False,
+        verifies: bool = True,
     ) -> Buffer | range:
         segment = self.active
         if offset < segment.base_offset:
             segment = self._list[self.number_of(offset)]
             self.use(segment)
-        return segment.read(offset, max_bytes, end_offset, min_one_batch, may_block, copied_max, skips_empty)
+        return segment.read(
+            offset, max_bytes, end_offset, min_one_batch, may_block, copied_max, skips_empty, verifies
+        )
 
     def use(self, segment: Segment) -> None:
         """Count a closed segment as loaded, and unload the one loaded longest ago if there are too many."""

@@ -2,6 +2,7 @@
 
 A disk can change a byte at any time, and librdkafka checks no CRC by default. So a read verifies its batches, unless
 their bytes have been in the page cache ever since they were verified, or since they were appended for a reader.
+A follower does not count as one, or a replicated log would be trusted before any client has read it.
 
 The kernel does not say when it drops a page. A segment therefore forgets what it trusts when a read misses the page
 cache, when it is unloaded, and at each check of retention. A response that has begun is not verified afterwards.

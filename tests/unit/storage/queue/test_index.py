@@ -125,6 +125,14 @@ def test_a_start_builds_only_the_unfinished_run_and_torn_ones_again(storage, dec
     assert decoded == [4, 5, 6, 7, 12, 13]
 
 
+def test_a_wrong_checksum_in_the_last_batch_of_a_run_does_not_end_the_index_there(storage):
+    log = filled(storage, 10)
+    path, size = log.local.active.log_path, log.size_bytes // 10
+    storage.restart()
+    storage.memory.flip_bit(path, 4 * size - 1)
+    assert lanes_of(storage.open(QUEUE)) == [224] * 10
+
+
 @pytest.mark.parametrize("change", ["records", "epoch", "topic"])
 def test_the_file_of_another_log_is_not_used(storage, change):
     log = filled(storage, 4)
