@@ -93,12 +93,12 @@ class Region:
     def shorten(self, may_block: bool, *, has_gaps: bool) -> bool:
         """End the unread region before the first batch that it could not send, and return whether it got shorter.
 
-        Such a batch is out of order, or empty and meant for a consumer. In an irregular segment, it is also any that
+        Such a batch is out of order, or empty and meant for a consumer. In a corrupt segment, it is also any that
         is not verified. Raises DiskError or NotCachedError.
         """
         segment = self._segment
         at = self._position
-        if segment.is_irregular and self._order.verifies:
+        if segment.is_corrupt and self._order.verifies:
             self._stop = at
             return True
         if not segment.is_irregular and not (self._skips_empty and has_gaps):
@@ -183,8 +183,10 @@ class Region:
         """Check the next `size` bytes, before any of them is sent. Raises RegionGoneError."""
         order = self._order
         segment = self._segment
-        if not order.take(data, size) or (order.empty and self._skips_empty):
+        is_intact = order.take(data, size)
+        if not is_intact or (order.empty and self._skips_empty):
             segment.is_irregular = True
+            segment.is_corrupt |= not is_intact
             raise RegionGoneError(f"{segment.log_path} has batches that cannot be sent as they are")
         if order.verifies and not order.left:
             segment.trusted.add(self._start, self._stop, segment.size)

@@ -123,6 +123,7 @@ class Segment:
         "created_ms",
         "file",
         "first_timestamp",
+        "is_corrupt",
         "is_irregular",
         "is_just_indexed",
         "is_max_checked",
@@ -155,6 +156,8 @@ class Segment:
         """False if the last append is known to have added no index entry."""
         self.is_irregular = False
         """Whether a large read has met empty or corrupt batches here, so that later ones look before they send."""
+        self.is_corrupt = False
+        """Whether one of them was corrupt. No header shows a wrong CRC, so unverified bytes are then copied."""
         self.trusted = TrustedBytes()
         self._offsets: OffsetIndex | None = None
         self._times: TimeIndex | None = None
