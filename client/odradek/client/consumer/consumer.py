@@ -204,7 +204,7 @@ class Consumer(Generic[V, K]):
     ) -> None:
         if kind is None and self._config.auto_commit:
             if self._polled is not None:
-                self._state.put_back(self._polled.unreached())
+                self._state.put_back(self._polled.unreached(), self._polled.raw)
             self._state.acknowledge_handed(steady_ms())
         await self.close()
 
@@ -265,6 +265,8 @@ class Consumer(Generic[V, K]):
             self._turn_ends_ms = await let_others_run()
         while not self._is_closed and not self._is_stopped:
             if (record := self._take()) is not None:
+                if self._of_key or self._of_value:
+                    return deserialized(record, self._of_key, self._of_value)
                 return record
             await self._wait(None)
         raise StopAsyncIteration
@@ -273,8 +275,9 @@ class Consumer(Generic[V, K]):
         """Return up to `max_records` records, or an empty list if no record arrives within `timeout_ms`.
 
         If you leave your loop over the list early, a consumer with a group commits only the records that the loop has
-        reached, and the next call returns the others again. Leaving the `async with` block commits no record of a list
-        that you have not gone through.
+        reached, and the next call returns the others again. Of several loops, the last one counts, so search the list
+        with `any` or `next` before you process it. Leaving the `async with` block commits no record of a list that you
+        have not gone through.
 
         Raises DeserializationError for a record that cannot be decoded. The next call continues after that record.
         Raises another OdradekError if the consumer cannot continue."""
@@ -307,12 +310,20 @@ class Consumer(Generic[V, K]):
 
     def _put_back_left(self) -> None:
         """Read again the records of the latest `poll` that a loop has left, so that no commit passes them."""
-        if self._polled is not None and (left := self._polled.left_by_loop()):
-            self._polled = None
-            self._state.put_back(left)
-            self._send_due()
+        polled = self._polled
+        if polled is None or not (left := polled.left_by_loop()):
+            return
+        self._polled = None
+        if polled.was_finished and self._config.exactly_once:
+            self._settle(is_committed=False)
+            raise RuntimeError(
+                "one loop over a poll has ended and a later one was left early, so it is unclear which records are "
+                "processed: go through the list once, or use a copy (`records[:]`) for the loop that only looks"
+            )
+        self._state.put_back(left, polled.raw)
+        self._send_due()
 
-    def _take(self) -> ConsumerRecord[Any, Any] | None:
+    def _take(self) -> ConsumerRecord | None:
         if self._callback_error is not None:
             error, self._callback_error = self._callback_error, None
             raise error
@@ -328,20 +339,19 @@ class Consumer(Generic[V, K]):
             self._send_due(wants_more=True)
             return None
         stream.wake()
-        record = taken[0]
-        return (
-            deserialized(record, self._of_key, self._of_value) if self._of_key or self._of_value else record
-        )
+        return taken[0]
 
     def _take_many(self, most: int) -> list[ConsumerRecord[Any, Any]]:
         if (first := self._take()) is None:
             return []
-        records, state = [first], self._state
+        state = self._state
+        records = raw = [first]
         if self._of_key or self._of_value:
+            records = [deserialized(first, self._of_key, self._of_value)]
             with suppress(DeserializationError):  # the bad record stays buffered, and the next call raises
                 while len(records) < most and (record := state.peek()) is not None:
                     records.append(deserialized(record, self._of_key, self._of_value))
-                    state.take()
+                    raw += state.take()
         else:
             while len(records) < most and (more := state.take(most - len(records))):
                 records += more
@@ -349,6 +359,7 @@ class Consumer(Generic[V, K]):
         if not self._config.can_commit:
             return records
         self._polled = PolledRecords(records)
+        self._polled.raw = raw
         return self._polled
 
     def acknowledge(self, record: ConsumerRecord[Any, Any]) -> None:

@@ -1,8 +1,8 @@
 """The consumer's position in each partition, and its buffer of fetched records.
 
-Invariants: the records of a partition are handed out in offset order, each once, until a seek. Records that arrive
-between a seek and its confirmation are from the old position, and are dropped. So are those of a paused partition,
-which is read again from its position when it is resumed.
+Invariants: the records of a partition are handed out in offset order, each once, until a seek or `put_back`. Records
+that arrive between a seek and its confirmation are from the old position, and are dropped. So are those of a paused
+partition, which is read again from its position when it is resumed.
 """
 
 from __future__ import annotations
@@ -140,6 +140,16 @@ class FetchBuffer:
         progress.fetched = records[-1].offset + 1
         self._count += len(records)
         return count - len(records)
+
+    def put_back(self, progress: TopicPartitionState, records: list[ConsumerRecord]) -> None:
+        """Hand out the records that were last taken of a partition once more, before all others."""
+        chunk = _Chunk(progress, records, 0)
+        if progress.position > records[-1].offset + 1:
+            chunk.skips_to = progress.position
+        self._chunks.appendleft(chunk)
+        self._count += len(records)
+        progress.position = records[0].offset
+        progress.gap = _NO_GAP  # a commit may pass only a gap that is behind the position
 
     def skip(self, progress: TopicPartitionState, skipped: Skipped) -> None:
         """Advance the position over offsets without records, once the buffered records before them are taken."""

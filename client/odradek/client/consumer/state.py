@@ -131,11 +131,26 @@ class ConsumerState:
         self._credit_due += len(records)
         return records
 
-    def put_back(self, records: Sequence[ConsumerRecord[Any, Any]]) -> None:
-        """Rewind to the first of `records`, which were taken last but did not reach the program."""
-        for progress, offset in self._first_unfinished(records).items():
-            progress.position = self._handed[progress] = offset
-            self._seek(progress, Position.at(offset))
+    def put_back(
+        self, records: Sequence[ConsumerRecord[Any, Any]], raw: Sequence[ConsumerRecord] = ()
+    ) -> None:
+        """Rewind to the first of `records`, which were taken last but did not reach the program.
+
+        `raw` has all records of that poll, as `take` returned them. If possible they return to the buffer, because a
+        seek fetches them again, and makes the node refuse a transaction with the records before them."""
+        for progress, offset in reversed(self._first_unfinished(records).items()):
+            again = [one for one in raw if one.offset >= offset and one.topic_partition == progress.tp]
+            if again and again[-1].offset + 1 == self._handed[progress] and self._is_flowing(progress):
+                self._buffer.put_back(progress, again)
+                self._credit_due -= len(again)  # they are counted when they are taken again
+            else:
+                progress.position = offset
+                self._seek(progress, Position.at(offset))
+            self._handed[progress] = offset
+
+    def _is_flowing(self, progress: TopicPartitionState) -> bool:
+        """Whether the buffer may hand out records of a partition now."""
+        return self._is_assigned and not (self._is_revoking or progress.is_paused or progress.seek)
 
     def _first_unfinished(
         self, records: Sequence[ConsumerRecord[Any, Any]]
@@ -598,9 +613,10 @@ class ConsumerState:
         if (self._credit_due >= self._credit_step or bytes_due >= self._bytes_step) and not is_last:
             if not requests:
                 requests.append(pb.ConsumeRequest())
-            requests[-1].credit, requests[-1].credit_bytes = self._credit_due, bytes_due
+            credit = self._credit_due if self._credit_due > 0 else 0  # `put_back` can leave a debt
+            requests[-1].credit, requests[-1].credit_bytes = credit, bytes_due
             self._used_bytes -= bytes_due
-            self._credit_due = 0
+            self._credit_due -= credit
         return requests
 
     def _acknowledge_request(self) -> pb.ConsumeRequest:
