@@ -2,10 +2,11 @@
 
 import pytest
 from tests.sim.queues.staged_queue import managed, staged, start_at
-from tests.sim.settings.of_groups import REJECT, Worker
+from tests.sim.settings.of_groups import ACCEPT, REJECT, Worker
 from tests.support.in_process.sqs_queues import run_on
 
 from odradek.node.metadata.records import ConfigRecord, ControllerResult
+from odradek.proto.queue_configs import DEAD_LETTER_TOPIC, QUEUE_MARK
 
 
 @pytest.fixture
@@ -40,6 +41,19 @@ def test_a_queue_that_reads_the_dead_letters_keeps_what_it_has_not_finished(stag
     start_at(stage, 1, "reader", "dlq.t")
     reject(stage, 3)
     stage.wait(1)
+    managed(stage, "PURGE", "DEAD")
+    assert later_start(stage) == 1
+
+
+def test_a_queue_that_reads_the_dead_letters_keeps_the_originals_of_its_own(stage):
+    stage.create("dlq.dlq.t", {"errors.deadletterqueue.group.enable": "true"})
+    stage.configure("GROUP", "dlq.t", QUEUE_MARK | {DEAD_LETTER_TOPIC: "dlq.dlq.t"})
+    start_at(stage, 0, "dlq.t", "dlq.t")
+    reader = Worker(stage, "dlq.t", is_used=False)
+    reject(stage, 2)
+    stage.wait(1)
+    assert reader.fetch() == [0, 1]
+    assert (reader.acknowledge([0], ACCEPT), reader.acknowledge([1], REJECT)) == ("NONE", "NONE")
     managed(stage, "PURGE", "DEAD")
     assert later_start(stage) == 1
 

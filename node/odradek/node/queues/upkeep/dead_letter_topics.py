@@ -5,7 +5,7 @@ cluster's retention, up to the first one that is still needed:
 
 * A queue needs its dead letters, which its stored state lists.
 * A consumer group needs those that the group `TOPIC.redrive` has not passed.
-* A queue that reads the topic needs what it has not finished.
+* A queue that reads the topic needs what it has not finished, and the originals of its own dead letters.
 
 A topic that has neither of the first two keeps everything, because nothing says which of its records are done.
 """
@@ -24,7 +24,7 @@ from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.metadata.inherited_retention import RETENTION_MS, chosen_configs
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.ports import SharePorts
-from odradek.node.queues.state.progress import progress_of
+from odradek.node.queues.state.progress import first_dead, progress_of
 from odradek.node.requests import one_partition
 from odradek.node.requests.router import after
 from odradek.proto.kafka.messages.between_nodes import ExportShardRequest, ExportShardResponse, ShardExport
@@ -170,11 +170,12 @@ def _keep_needed(
                 old.is_tracked = True
                 if is_writing:
                     old.keep_from(0)
-            for dead_range in progress_of(state).dead_letters:
+            dead_letters = progress_of(state).dead_letters
+            for dead_range in dead_letters:
                 if dead_range.count and (written := by_key.get((dead_range.topic_id, dead_range.partition))):
                     written.keep_from(dead_range.first)
             if read := by_key.get((state.topic_id, state.partition)):
-                read.keep_from(state.start_offset)
+                read.keep_from(min(state.start_offset, first_dead(dead_letters)))
             yield
         for offset in group.offsets if group.group_id.endswith(REDRIVE_SUFFIX) else ():
             redriven = by_key.get((offset.topic_id, offset.partition))
