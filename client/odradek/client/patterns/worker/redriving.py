@@ -114,7 +114,9 @@ async def redrive(
     counts = _Counts()
     async with (
         log.writer() as writer,
-        log.reader(partitions=dict.fromkeys(ends), group_id=group, auto_commit=False) as reader,
+        log.reader(
+            partitions=dict.fromkeys(ends), group_id=group, offset_reset="earliest", auto_commit=False
+        ) as reader,
     ):
         async for records in read_to(reader, ends):
             left = None if limit is None else limit - counts.tried

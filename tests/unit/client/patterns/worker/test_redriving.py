@@ -4,10 +4,12 @@ import pytest
 from tests.unit.client.patterns.memory_log import MemoryLog, MemoryWriter
 
 from odradek.client.errors import InvalidRecordError, UnknownTopicError
+from odradek.client.patterns import Cluster
 from odradek.client.patterns.header_fields import number_of
 from odradek.client.patterns.worker.dead_letters import REDRIVES, failed_headers
 from odradek.client.patterns.worker.redriving import redrive
 from odradek.client.records import ConsumerRecord
+from odradek.testing import Broker
 
 
 def dead(log, *values, topic="jobs"):
@@ -121,3 +123,11 @@ async def test_a_letter_that_its_topic_refuses_stays_and_the_others_go_back_once
             await redrive(log, "jobs.dlq", limit=limit)
     assert log.values("jobs") == [b"a", b"b", b"c"]
     assert await redrive(log, "jobs.dlq", to="other") == 1
+
+
+async def test_the_offset_reset_of_a_cluster_skips_no_letter():
+    async with Broker() as broker:
+        async with broker.producer() as producer:
+            await producer.publish("jobs.dlq", b"a")
+        cluster = Cluster(broker.grpc_servers, consumer={"offset_reset": "latest"})
+        assert await redrive(cluster, "jobs.dlq", to="jobs") == 1
