@@ -323,7 +323,7 @@ class Consumer(Generic[V, K]):
         self._state.put_back(left, polled.raw)
         self._send_due()
 
-    def _take(self) -> ConsumerRecord | None:
+    def _take(self) -> ConsumerRecord[Any, Any] | None:
         if self._callback_error is not None:
             error, self._callback_error = self._callback_error, None
             raise error
