@@ -17,7 +17,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from odradek.client.backup.location.archive import CHUNKS_AT_ONCE, Archive, Backup, BackupError
 from odradek.client.backup.location.rules import amqp_rules, native_rules
-from odradek.client.backup.restoring.access import check_access
+from odradek.client.backup.restoring.access import check_access, check_topic_access
 from odradek.client.backup.restoring.amqp import RestoredAmqp
 from odradek.client.backup.restoring.aws import RestoredAws, add_unsaved_queues
 from odradek.client.backup.restoring.chunk_reader import ChunkReader
@@ -221,6 +221,10 @@ class Restore:
         if not self._options.is_promotion:
             check_access(self._source, self._target)
             self._restore_id(self._target)
+        if self._options.topics:
+            old_names = {new: old for old, new in self._options.topics.items()}
+            restored = {name: old_names.get(name, name) for name in self._names - {SCHEMAS_TOPIC}}
+            check_topic_access(self._source, self._target, restored)
         nodes = (await self._calls.send(ListNodesRequest())).nodes
         self._has_old_nodes = any(one.reachable and one.version in _OLD_RELEASES for one in nodes)
         if self._has_old_nodes and (self.amqp.rows.ByteSize() or SCHEMAS_TOPIC in self._names):

@@ -10,6 +10,7 @@ from tests.unit.client.cli.commands.standby_sites import Sites, snapshot_of, top
 from odradek.client.backup.location.promoted import FILE
 from odradek.client.backup.restoring.aws import RestoredAws
 from odradek.client.cli import exits
+from odradek.client.descriptions import Acl
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
 from odradek.v1 import backup_service_pb2 as pb
 
@@ -113,3 +114,16 @@ def test_guarded_records_are_not_restored_where_everybody_could_read_them(sites,
     for more in "", "--topic payroll", "--dry-run":
         assert way_on in sites.run(f"backup restore LOCATION {more}", target, exits.FAILED).err
     assert not snapshot_of(target).topics
+
+
+def test_a_copy_needs_the_denials_of_its_topic(sites):
+    sites.source = sites.node(SECURED)
+    put(sites.source, sites.source.create_topic("payroll"), b"salary")
+    with sites.source.admin() as admin:
+        denial = Acl("User:bob", "read", "topic", "payroll", deny=True)
+        admin.create_acls([Acl("User:bob", "read", "topic", "*"), denial])
+        sites.save()
+        line = "backup restore LOCATION --topic payroll --as copy"
+        assert "User:bob could read copy" in sites.run(line, sites.source, exits.FAILED).err
+        admin.create_acls([Acl("User:bob", "read", "topic", "copy", deny=True)])
+        sites.run(line, sites.source)
