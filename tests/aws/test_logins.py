@@ -13,7 +13,7 @@ from botocore.exceptions import ClientError, ConnectionClosedError
 from tests.aws.secured import acl, code_of, secured_broker
 from tests.support.waiting import wait_until
 
-from odradek.client.descriptions import ConfigResource, QuotaEntity
+from odradek.client.descriptions import Acl, ConfigResource, QuotaEntity
 from odradek.node.api.aws import throttle
 from odradek.node.quotas.rules import QuotaType
 from odradek.node.security.findings import SETTING
@@ -76,6 +76,25 @@ def test_a_key_ends_with_its_user(secured):
     secured.admin.set_user(user.name, "password")
     assert code_of(sqs.list_queues) == "InvalidClientTokenId"
     assert code_of(kept.client().list_queues) is None
+
+
+@pytest.mark.ci
+def test_a_deleted_subscriber_keeps_the_denial_that_stops_its_copies(secured, name):
+    shop = secured.user(*ALL, "all topic sns.*")
+    topic = shop.client("sns").create_topic(Name=name)["TopicArn"]
+    partner = secured.user(f"all topic sqs.{name}", f"all group sqs.{name}")
+    secured.admin.create_acls([acl("*", f"read topic sns.{name}")])
+    sqs = partner.client()
+    url = sqs.create_queue(QueueName=name)["QueueUrl"]
+    queue = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"]
+    partner.client("sns").subscribe(TopicArn=topic, Protocol="sqs", Endpoint=queue)
+    colleague = secured.user(f"all topic sqs.{name}", f"all group sqs.{name}")
+    secured.admin.create_acls(
+        [Acl(one.principal, "read", "topic", f"sns.{name}", deny=True) for one in (partner, colleague)]
+    )
+    secured.admin.delete_user(partner.name)
+    shop.client("sns").publish(TopicArn=topic, Message="withheld")
+    assert not colleague.client().receive_message(QueueUrl=url).get("Messages")
 
 
 @pytest.mark.ci

@@ -23,7 +23,7 @@ from odradek.node.definitions.aws.exporting import sns_entries
 from odradek.node.queues.publishing.outcomes import CopyOutcome, CopyStatus
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
-from odradek.node.security.authorization.acls import ALL_OPERATIONS
+from odradek.node.security.authorization.acls import ALL_OPERATIONS, DENY
 
 pytestmark = pytest.mark.ci
 
@@ -412,6 +412,20 @@ def test_a_partner_gets_copies_only_while_it_may_read_the_topic(creator):
         grant(stage, "partner", Operation.READ, "sns.t")
         admin.publish("t", "permitted")
         assert admin.drain("q") == ["permitted"]
+
+
+def test_no_administrator_stands_in_for_a_subscriber_who_may_read_every_queue():
+    with Stage(WITH_ACLS) as stage:
+        admin = StagedSns(stage)
+        admin.create("t")
+        StagedSqs(stage).create("q")
+        for user in "operator", "partner":
+            grant(stage, user, ALL_OPERATIONS, "*")
+        StagedSns(stage, user="partner").subscribe("t", "q")
+        denial = acl("partner", Operation.READ, "sns.t") | {"permission_type": DENY}
+        assert not stage.ask("CREATE_ACLS", creations=[denial]).results[0].error_code
+        admin.publish("t", "withheld")
+        assert admin.drain("q") == []
 
 
 def test_an_owner_of_the_queue_stands_in_for_a_subscriber_who_has_left():

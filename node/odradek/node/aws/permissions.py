@@ -185,7 +185,7 @@ def _why_nobody_may_read(ports: CallPorts, subscription: SnsSubscriptionRecord, 
     row = access.image().declared_queues.get(queue_key(queue))
     if row is None:
         return ""
-    owners = _owners_of(access, row)
+    owners = _owners_of(access, row, subscriber)
     if not owners and not row.principal:
         return ""  # no user has created the queue, and only super users can receive from it
     if any(_user_may(access, *owner, Operation.READ, topic) for owner in owners):
@@ -193,16 +193,17 @@ def _why_nobody_may_read(ports: CallPorts, subscription: SnsSubscriptionRecord, 
     return f"Neither its subscriber {subscriber} nor an owner of the queue has Read on the topic '{topic}'."
 
 
-def _owners_of(access: Access, queue: DeclaredQueueRecord) -> list[tuple[str, str]]:
+def _owners_of(access: Access, queue: DeclaredQueueRecord, subscriber: str) -> list[tuple[str, str]]:
     """Return the principals and hosts that may read a queue, and its creator if that still has a permission on it.
 
-    Those who may read every queue count only if there are no others. Or else any administrator would keep all
-    subscriptions going."""
+    Those who may read every queue count only if there are no others, and the subscriber comes first among them. Or else
+    any administrator would keep all subscriptions going."""
     users = list(access.authorizer.permitted_clients(Operation.READ, Resource.TOPIC, queue.key))
     creator = queue.principal, queue.client_host
     if queue.principal and access.authorizer.operations(*creator, Resource.TOPIC, queue.key):
         users.append(creator)
-    return [one for one in users if not _user_may(access, *one, Operation.READ, QUEUE_PREFIX)] or users
+    of_this_queue = [one for one in users if not _user_may(access, *one, Operation.READ, QUEUE_PREFIX)]
+    return of_this_queue or [one for one in users if one[0] == subscriber] or users
 
 
 def why_subscriber_is_refused(access: Access, subscription: SnsSubscriptionRecord, queue: str) -> str:

@@ -70,7 +70,7 @@ def _stays_in_use(node: Node, name: str) -> Steps[bool]:
     if "=" in name or any(one.endswith("ssl.principal.mapping.rules") for one in node.config.set_names()):
         return True
     for subscription in node.image.sns_subscriptions.values():
-        if subscription.principal == f"User:{name}":
+        if f"User:{name}" in (subscription.principal, subscription.subscriber):
             return True
         yield
     return False
