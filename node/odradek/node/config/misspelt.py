@@ -30,9 +30,11 @@ _NAME_LENGTH_MAX: Final = 200
 _UNIT: Final = r"\.(ms|millis|milliseconds|s|secs?|seconds|mins?|minutes|h|hours|days?|weeks|bytes|[kmg]b)$"
 #: Real settings that resemble one of a broker: those of earlier releases of Kafka, and of its clients and tools.
 _OF_OTHERS: Final = (
-    r"unstable\.metadata\.versions\.enable|fetch\.(min|message\.max)\.bytes|(send|receive)\.buffer\.bytes"
-    r"|heartbeat\.interval\.ms|transaction\.timeout\.ms|ssl\.(key|crl)\.location"
+    r"unstable\.metadata\.versions\.enable|metadata\.log\.segment\.min\.bytes"
+    r"|fetch\.(min|message\.max)\.bytes|(send|receive)\.buffer\.bytes"
+    r"|heartbeat\.interval\.ms|transaction\.timeout\.ms|ssl\.(key|crl)\.location|kafka\.rest\..*"
 )
+_CLIENT_AUTH: Final = "ssl.client.auth"
 #: The variables that Kubernetes sets for a service, such as one called kafka-odradek, with their values.
 _SERVICE_LINK: Final = (
     r"(?s)\w+_(SERVICE_(HOST|PORT)\w*=.*|PORT_\d+_(TCP|UDP|SCTP)\w*=.*|PORT=(tcp|udp|sctp)://.*)"
@@ -59,19 +61,19 @@ def misspelling(name: str, listeners: Collection[str] = ()) -> str | None:
     `listeners` are the names that `listener.name.NAME.` may have; if it is empty, any is accepted."""
     if broker_definition(name) or is_foreign(name) or len(name) > _NAME_LENGTH_MAX:
         return None
-    if (topic := topic_definitions().get(name)) and topic.synonyms:
+    if (topic := topic_definitions().get(name.removeprefix("default."))) and topic.synonyms:
         return f"{name} is a topic setting: did you mean {topic.synonyms[0]}, the default of all topics?"
     if name.startswith(LISTENER_PREFIX):
         meant = _meant_for_listener(name, listeners)
     else:
-        meant = _meant(name, broker_names())
+        meant = _meant(name, broker_names()) or _with_listener_prefix(name)
     if meant:
         return f"{name} is not a known setting: did you mean {meant}?"
     return f"{name} is not a setting of Odradek's nodes." if name.lower().startswith("odradek.") else None
 
 
 def _meant(name: str, among: Collection[str]) -> str | None:
-    """Returns the name in `among` from which `name` differs by a few letters, or only by its unit."""
+    """Returns the name in `among` from which `name` differs by a few letters, by its unit, or by a missing word."""
     name = name.lower().replace("_", ".").replace("-", ".")
     if is_foreign(name) or is_removed(name) or re.fullmatch(_OF_OTHERS, name):
         return None
@@ -80,7 +82,28 @@ def _meant(name: str, among: Collection[str]) -> str | None:
         return None  # a plug-in's own copy of a setting, such as ldap.ssl.truststore.location
     stem = re.sub(_UNIT, "", name)
     in_other_unit = [one for one in among if re.sub(_UNIT, "", one) == stem]
-    return closest_name(name, among, _SIMILARITY) or max(in_other_unit, default=None)  # .ms sorts last
+    meant = closest_name(name, among, _SIMILARITY) or max(in_other_unit, default=None)  # .ms sorts last
+    return meant or _meant_for_security(name, among)
+
+
+def _meant_for_security(name: str, among: Collection[str]) -> str | None:
+    """Ignoring one of these settings admits strangers, so their names may differ by more."""
+    if name.startswith(_CLIENT_AUTH):
+        return _CLIENT_AUTH
+    words = name.split(".")
+    if len(words) < 3 or words[0] not in ("ssl", "sasl"):
+        return None
+    for one in among:
+        its = one.split(".")
+        if any(its[:inner] + its[inner + 1 :] == words for inner in range(1, len(its) - 1)):
+            return one
+    return None
+
+
+def _with_listener_prefix(name: str) -> str | None:
+    """Returns the setting of a listener that `name` is but for its prefix, such as `listeners.name.`."""
+    mended = re.sub(r"^listeners?\.(names?\.)?", LISTENER_PREFIX, name)
+    return mended if plain_name(mended) != mended else None
 
 
 @cache
@@ -96,7 +119,9 @@ def _meant_for_listener(name: str, listeners: Collection[str]) -> str | None:
     if setting == name:
         scope = max(filter(rest.startswith, scopes), key=len, default=rest.partition(".")[0] + ".")
         settings = [one for one in broker_names() if re.fullmatch(OF_LISTENERS, one)]
-        meant = _meant(rest.removeprefix(scope), settings)
+        written = rest.removeprefix(scope)
+        # A listener is often called SSL, and the word must then stand twice.
+        meant = f"ssl.{written}" if f"ssl.{written}" in settings else _meant(written, settings)
         return meant and LISTENER_PREFIX + scope + meant
     scope = rest.removesuffix(setting)
     if not listeners or scope in scopes or not re.fullmatch(OF_LISTENERS, setting):

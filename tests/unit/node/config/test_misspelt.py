@@ -17,6 +17,13 @@ LISTENERS = ["INTERNAL", "EXTERNAL", "SASL_SSL"]
         ("min.in.sync.replicas", "min.insync.replicas"),
         ("retention.ms", "log.retention.ms"),
         ("odradek.http.apis", "odradek.http.api"),
+        ("default.retention.ms", "log.retention.ms"),
+        ("default.min.insync.replicas", "min.insync.replicas"),
+        ("ssl.client.authentication", "ssl.client.auth"),
+        ("sasl.oauthbearer.issuer", "sasl.oauthbearer.expected.issuer"),
+        ("listeners.name.external.ssl.client.auth", "listener.name.external.ssl.client.auth"),
+        ("listener.external.ssl.client.auth", "listener.name.external.ssl.client.auth"),
+        ("listener.name.ssl.client.auth", "listener.name.ssl.ssl.client.auth"),
     ],
 )
 def test_a_name_close_to_a_known_one_is_misspelt(name, meant):
@@ -47,6 +54,9 @@ def test_a_misspelt_setting_of_a_listener_gets_the_likely_name(name, meant):
         "log.message.format.version",
         "zookeeper.ssl.keystore.location",
         "fetch.min.bytes",
+        "sasl.mechanisms",
+        "default.api.timeout.ms",
+        "kafka.rest.ssl.endpoint.identification.algorithm",
         "listener.name.internal.confluent.ssl.client.auth",
         "listener.name.external.scram-sha-512.sasl.jaas.config",
     ],
