@@ -27,6 +27,7 @@ _VALIDATORS: Final = ("oauthbearer.DefaultJwtValidator", "oauthbearer.BrokerJwtV
 _JWKS_URL: Final = "sasl.oauthbearer.jwks.endpoint.url"
 _OF_PROVIDER: Final = (_JWKS_URL, "sasl.oauthbearer.expected.issuer", "sasl.oauthbearer.expected.audience")
 """Whoever gives one of these settings expects that only the tokens of a provider are accepted."""
+_OF_STRIMZI: Final = "oauth."
 
 log = logging.getLogger(__name__)
 
@@ -108,6 +109,10 @@ def _bearer(config: NodeConfig, listener: str, handler: str) -> JwtValidator | U
         )
     if named or handler not in ("", _UNSECURED) or not entries:
         raise ConfigError(needs_keys)
+    if any(option.startswith(_OF_STRIMZI) for option in entries[0].options):
+        raise ConfigError(
+            f"{needs_keys}. The JAAS options {_OF_STRIMZI}* of Strimzi's plug-in have no effect"
+        )
     if handler != _UNSECURED and not all(map(is_loopback, _hosts_of(config, listener))):
         raise ConfigError(f"{needs_keys}. Unsigned tokens, which are for tests, need a listener on loopback")
     log.warning(

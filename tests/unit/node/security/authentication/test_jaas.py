@@ -10,6 +10,7 @@ HANDLER = "listener.name.outside.oauthbearer.sasl.server.callback.handler.class"
 KAFKAS = "org.apache.kafka.common.security.oauthbearer"
 OAUTHBEARER = {"sasl.enabled.mechanisms": "OAUTHBEARER"}
 KEYS = OAUTHBEARER | {"sasl.oauthbearer.jwks.endpoint.url": "file:/nowhere/keys.json"}
+OF_STRIMZI = f'{OAUTH} oauth.valid.issuer.uri="https://hunter2";'
 WITHOUT_KEYS = OAUTHBEARER | {"listener.name.outside.oauthbearer.sasl.jaas.config": f"{OAUTH};"}
 UNSECURED = WITHOUT_KEYS | {"listeners": "OUTSIDE://127.0.0.1:9092"}
 ASKS_FOR_UNSIGNED = {HANDLER: f"{KAFKAS}.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler"}
@@ -71,6 +72,10 @@ def test_the_setting_counts_before_the_listeners_section_and_that_before_the_com
         (WITHOUT_KEYS, "need a listener on loopback"),
         (UNSECURED | {"sasl.oauthbearer.expected.issuer": "a"}, "jwks.endpoint.url"),
         (UNSECURED | {"listener.name.outside.sasl.oauthbearer.expected.audience": "a"}, "jwks.endpoint.url"),
+        (
+            UNSECURED | dict.fromkeys(WITHOUT_KEYS.keys() - OAUTHBEARER.keys(), OF_STRIMZI),
+            "jwks.endpoint.url",
+        ),
         (UNSECURED | KEYS | ASKS_FOR_UNSIGNED, "anybody can forge"),
         (KEYS, "needs sasl.oauthbearer.expected.audience"),
         (KEYS | {"sasl.oauthbearer.expected.audience": "a"}, "needs sasl.oauthbearer.expected.issuer"),
