@@ -63,6 +63,12 @@ _OF_RABBITMQ: Final = {
 _RABBITMQ_PASSWORDS: Final = ("RABBITMQ_DEFAULT_PASS", "RABBITMQ_DEFAULT_PASS_FILE")
 #: The same in Bitnami's image of RabbitMQ. A developer's shell may have these for a client.
 _BITNAMI_RABBITMQ_PASSWORDS: Final = ("RABBITMQ_PASSWORD", "RABBITMQ_PASSWORD_FILE")
+_ERLANG_ARGUMENTS: Final = "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"
+#: The variables with which RabbitMQ's images load a definitions file, each with the values that do so.
+_LOADS_DEFINITIONS: Final = {
+    _ERLANG_ARGUMENTS: r"load_definitions",
+    "RABBITMQ_LOAD_DEFINITIONS": r"(?i)^(yes|true|1)$",
+}
 
 #: Variables of the images, their start scripts, and of Kubernetes service links.
 _NOT_SETTINGS: Final = (
@@ -172,14 +178,16 @@ def _add_secret_files(
 
 
 def refuse_rabbitmq_password(config: NodeConfig, environ: Mapping[str, str]) -> None:
-    """Raises `ConfigError` if a variable of RabbitMQ's images gives a password, and AMQP would accept any.
+    """Raises `ConfigError` if a variable of RabbitMQ's images brings users, and AMQP would accept any.
 
-    The node does not enforce it, because the other protocols reach the same messages and would stay open."""
+    The node enforces no such password, because the other protocols reach the same messages and would stay open."""
     if not config.is_broker or not config.amqp_listener or config.security_of(AMQP_LISTENER).uses_sasl:
         return
     variables = [*_RABBITMQ_PASSWORDS]
     if not is_loopback(config.amqp_listener[0]):
         variables += _BITNAMI_RABBITMQ_PASSWORDS
+    if "default_pass" in environ.get(_ERLANG_ARGUMENTS, ""):
+        variables.append(_ERLANG_ARGUMENTS)
     if variable := next(filter(environ.get, variables), None):
         raise ConfigError(
             f"{variable} is not supported, and AMQP would accept any password. To require logins on all ports, replace"
@@ -188,6 +196,12 @@ def refuse_rabbitmq_password(config: NodeConfig, environ: Mapping[str, str]) -> 
             " Kafka listener SASL_PLAINTEXT or SASL_SSL, as in KAFKA_ADVERTISED_LISTENERS=SASL_PLAINTEXT://HOST:9092"
             ' (see "Replace a RabbitMQ image" in deploy/README.md). To run without logins, remove the variable'
         )
+    for variable, pattern in _LOADS_DEFINITIONS.items():
+        if re.search(pattern, environ.get(variable, "")) and not config.is_set("odradek.definitions"):
+            raise ConfigError(
+                f"{variable} is not supported, and AMQP would accept any password, whichever users the definitions"
+                " have: set KAFKA_ODRADEK_DEFINITIONS to their path, or remove the variable"
+            )
 
 
 def refuse_bitnami_security(protocols: Collection[str], environ: Mapping[str, str]) -> None:

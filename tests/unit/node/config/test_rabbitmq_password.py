@@ -21,3 +21,24 @@ def test_a_node_that_would_accept_any_password_does_not_start(variable, assignme
 
 def test_the_password_of_a_client_does_not_stop_a_node_for_this_machine():
     load_config(environ={"RABBITMQ_PASSWORD": "shop-secret"}, assignments=LOCAL)
+
+
+@pytest.mark.parametrize(
+    ("variable", "value", "way_on"),
+    [
+        ("SERVER_ADDITIONAL_ERL_ARGS", '-rabbit default_pass <<"secret">>', "SCRAM_USERS"),
+        ("SERVER_ADDITIONAL_ERL_ARGS", '-rabbitmq_management load_definitions "/d.json"', "DEFINITIONS"),
+        ("LOAD_DEFINITIONS", "yes", "DEFINITIONS"),
+    ],
+)
+def test_neither_does_one_whose_users_come_by_another_variable(variable, value, way_on):
+    with pytest.raises(ConfigError, match=f"{variable} is not.*KAFKA_ODRADEK_{way_on}"):
+        load_config(environ={f"RABBITMQ_{variable}": value}, assignments=OPEN)
+
+
+def test_variables_that_bring_no_users_stop_nothing():
+    environ = {"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+S 2:2", "RABBITMQ_LOAD_DEFINITIONS": "no"}
+    load_config(environ=environ, assignments=OPEN)
+    load_config(
+        environ={"RABBITMQ_LOAD_DEFINITIONS": "yes"}, assignments=[*OPEN, "odradek.definitions=/d.json"]
+    )
