@@ -80,6 +80,8 @@ def _meant(name: str, among: Collection[str]) -> str | None:
     owner, _, rest = name.partition(".")
     if rest in among and owner not in _first_words():
         return None  # a plug-in's own copy of a setting, such as ldap.ssl.truststore.location
+    if f"{name}.enable" in among:
+        return f"{name}.enable"
     stem = re.sub(_UNIT, "", name)
     in_other_unit = [one for one in among if re.sub(_UNIT, "", one) == stem]
     meant = closest_name(name, among, _SIMILARITY) or max(in_other_unit, default=None)  # .ms sorts last

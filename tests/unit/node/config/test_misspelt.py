@@ -17,6 +17,7 @@ LISTENERS = ["INTERNAL", "EXTERNAL", "SASL_SSL"]
         ("min.in.sync.replicas", "min.insync.replicas"),
         ("retention.ms", "log.retention.ms"),
         ("odradek.http.apis", "odradek.http.api"),
+        ("auto.create.topics", "auto.create.topics.enable"),
         ("default.retention.ms", "log.retention.ms"),
         ("default.min.insync.replicas", "min.insync.replicas"),
         ("ssl.client.authentication", "ssl.client.auth"),
