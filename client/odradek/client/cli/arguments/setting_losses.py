@@ -21,6 +21,7 @@ from odradek.client.cli.output.rendering import Table
 from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.client.errors import OdradekError
 from odradek.client.records import Position, TopicPartition
+from odradek.proto.queue_configs import DEAD_LETTER_DEFAULTS, keeps_dead_letters
 
 Settings = Mapping[str, str]
 Offsets = Mapping[TopicPartition, int]
@@ -110,6 +111,8 @@ async def _losses_of_nodes(
         old = await retention.of_topic(admin, topic.name)
         # Some topics, such as those for dead letters, have defaults of their own.
         inherited = {name for name in _STRICTEST if name not in topic.configs and old[name] == defaults[name]}
+        if keeps_dead_letters(topic.name, topic.configs):
+            inherited -= DEAD_LETTER_DEFAULTS.keys()
         old |= {name: defaults_there[name] for name in inherited}
         new = _changed(old, [one for one in changes if one.name in inherited], _STRICTEST)
         rows += await _losses(admin, topic.name, old, new, unfinished)

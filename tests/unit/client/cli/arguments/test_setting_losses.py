@@ -69,6 +69,7 @@ def test_a_default_of_the_nodes_concerns_the_topics_that_inherit_it(alone, monke
         own = _topic(alone, "retention.ms=30d")
         assert alone("config", "set", "cluster", "log.retention.ms=3d").code == exits.OK
         inheriting = _topic(alone, age="-2d")
+        alone("produce", "kept.dlq", "-k", "k", "--tombstone")
         assert alone("config", "delete", "node:1", "log.retention.ms").code == exits.OK
         for change in (
             "set cluster log.retention.ms=1d",
@@ -78,6 +79,7 @@ def test_a_default_of_the_nodes_concerns_the_topics_that_inherit_it(alone, monke
             refused = alone("config", *change.split())
             assert refused.code == exits.FAILED and inheriting in refused.err
             assert (own in refused.err) == ("bytes" in change)
+            assert "kept.dlq" not in refused.err
         assert alone("config", "set", "cluster", "log.retention.ms=60h").code == exits.OK
 
 
