@@ -161,12 +161,10 @@ def test_a_redrive_needs_the_permissions_of_a_move_task(shop, operation, kind, n
     assert not shop.sqs.list_message_move_tasks(SourceArn=arn("failed")).get("Results")
 
 
-def test_a_producer_is_warned_when_it_creates_a_topic_with_the_name_of_a_queue(
-    shop, odradek, tmp_path, caplog
-):
+def test_a_producer_that_names_a_queue_is_sent_to_its_topic(shop, odradek, tmp_path):
     lines = tmp_path / "lines"
     lines.write_text("hello\n")
-    assert "has the topic 'sqs.jobs'" in odradek(f"produce jobs {lines}") + caplog.text
+    assert "has the topic 'sqs.jobs'" in odradek(f"produce jobs {lines}", exits.FAILED)
     odradek(f"produce sqs.failed {lines}")
     received = shop.sqs.receive_message(QueueUrl="failed", MaxNumberOfMessages=10)["Messages"]
     assert [one["Body"] for one in received] == ["first", "hello"]

@@ -192,20 +192,18 @@ class Node(_message.Message):
     def __init__(self, node_id: _Optional[int] = ..., host: _Optional[str] = ..., port: _Optional[int] = ..., rack: _Optional[str] = ...) -> None: ...
 
 class TopicMetadata(_message.Message):
-    __slots__ = ("name", "topic_id", "error", "partitions", "queue", "warning")
+    __slots__ = ("name", "topic_id", "error", "partitions", "queue")
     NAME_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     ERROR_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
-    WARNING_FIELD_NUMBER: _ClassVar[int]
     name: str
     topic_id: bytes
     error: _error_pb2.Error
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionMetadata]
     queue: QueueTopicMetadata
-    warning: str
-    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionMetadata, _Mapping]]] = ..., queue: _Optional[_Union[QueueTopicMetadata, _Mapping]] = ..., warning: _Optional[str] = ...) -> None: ...
+    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionMetadata, _Mapping]]] = ..., queue: _Optional[_Union[QueueTopicMetadata, _Mapping]] = ...) -> None: ...
 
 class QueueTopicMetadata(_message.Message):
     __slots__ = ("max_delay_ms", "time_ms")

@@ -67,7 +67,6 @@ class Sender:
         self._timer: asyncio.TimerHandle | None = None
         self._cluster_id = ""
         """The cluster that has given the producer id and the metadata."""
-        self._warned_topics: set[str] = set()
         self._is_scheduled = False
         self._is_identifying = False
         self._is_closed = False
@@ -262,10 +261,6 @@ class Sender:
             return
         now_ms = steady_ms()
         self.notice_replacement()
-        for topic in response.topics:
-            if topic.warning and topic.name not in self._warned_topics:
-                self._warned_topics.add(topic.name)
-                log.warning("%s", topic.warning)
         update = self._cluster.on_metadata(response, now_ms)
         self._connection.learn(self._cluster.addresses.values())
         self._accumulator.on_topics(update.known, update.refused, now_ms)

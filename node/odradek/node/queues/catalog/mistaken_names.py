@@ -2,6 +2,9 @@
 
 Neither such a topic nor such a queue can be created. Both may exist all the same, as after a restore. Then gRPC refuses
 the topic's publishers, while Kafka's Produce treats it as any topic.
+
+The queues of AMQP and SQS and the topics of SNS have names of their own, which an application may use for topics too.
+So only a publisher of gRPC is kept from creating such a topic in passing.
 """
 
 from __future__ import annotations
@@ -10,10 +13,11 @@ from typing import Final
 
 from odradek.node.calls.call import CallError, CallPorts, ClientCall
 from odradek.node.metadata import guards
-from odradek.node.metadata.awaited_topics import awaited_by
+from odradek.node.metadata.awaited_topics import awaited_by, awaited_configs
 from odradek.node.metadata.image import ResourceType
 from odradek.node.queues.catalog.lookup import stored_topics
 from odradek.node.requests.api import Operation, Resource
+from odradek.proto.amqp.names import DEFAULT_VHOST, resource_name
 from odradek.proto.aws.names import TOPIC_PREFIX, queue_key, topic_key
 from odradek.proto.kafka.errors import ErrorCode
 
@@ -64,15 +68,25 @@ async def refusal_of_topic(call: ClientCall, name: str) -> CallError | None:
     return CallError(ErrorCode.INVALID_TOPIC_EXCEPTION, message, topic=name)
 
 
-def aws_namesake(call: ClientCall, name: str) -> str:
-    """Return which queue of SQS or topic of SNS a client may mean by a topic that does not exist, or ""."""
+def refusal_of_new_topic(call: ClientCall, name: str) -> CallError | None:
+    """Return why a publisher may not create the topic `name` by publishing to it, or None."""
+    image = call.ports.image()
+    if image.topic(name) is not None or not (meant := namesake(call, name)) or awaited_configs(image, name):
+        return None
+    message = f"there is no topic '{name}', and {meant}. If you mean a new topic, create it first"
+    return CallError(ErrorCode.INVALID_TOPIC_EXCEPTION, message, topic=name)
+
+
+def namesake(call: ClientCall, name: str) -> str:
+    """Return which queue of AMQP or SQS, or topic of SNS, a client may mean by a missing topic, or ""."""
     image = call.ports.image()
 
     def may_see(key: str) -> bool:
         return call.ports.access.allows(call.context, Operation.DESCRIBE, Resource.TOPIC, key)
 
-    if image.declared_queue_of(queue_key(name)) is not None and may_see(queue_key(name)):
-        return f"the SQS queue of that name has the topic '{queue_key(name)}'"
+    for protocol, key in ("SQS", queue_key(name)), ("AMQP", resource_name(DEFAULT_VHOST, name)):
+        if image.declared_queue_of(key) is not None and may_see(key):
+            return f"the {protocol} queue of that name has the topic '{key}'"
     bare = name.removeprefix(TOPIC_PREFIX)
     if bare in image.sns_topics and may_see(topic_key(bare)):
         return f"'{bare}' is an SNS topic, which only SNS clients reach (see `odradek queue sns-topics`)"

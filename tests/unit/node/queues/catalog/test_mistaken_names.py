@@ -65,3 +65,22 @@ async def test_the_deleted_topic_of_a_queue_comes_back(broker, admin):
     await admin.create_queue("cashier", topic="cashier")
     await admin.delete_topic("cashier")
     await publish(broker, "cashier")
+
+
+@pytest.mark.parametrize(
+    ("section", "meant"),
+    [("queues", "topic 'amqp.jobs'"), ("sqs_queues", "topic 'sqs.jobs'"), ("sns_topics", "an SNS topic")],
+)
+async def test_a_publisher_creates_no_topic_with_a_name_of_another_protocol(section, meant):
+    async with (
+        Broker(definitions={section: [{"name": "jobs"}]}) as broker,
+        Admin(broker.grpc_servers) as admin,
+        Producer(broker.grpc_servers) as producer,
+    ):
+        with pytest.raises(grpc.aio.AioRpcError, match=meant):
+            await publish(broker, "jobs")
+        with pytest.raises(OdradekError, match=meant):
+            await producer.publish("jobs", b"v")
+        await producer.publish("others", b"v")
+        await admin.create_topic("jobs")
+        await producer.publish("jobs", b"v")

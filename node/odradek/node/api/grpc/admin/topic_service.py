@@ -26,7 +26,7 @@ from odradek.node.metadata.image import (
 )
 from odradek.node.metadata.inherited_retention import chosen_configs
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
-from odradek.node.queues.catalog.mistaken_names import aws_namesake
+from odradek.node.queues.catalog.mistaken_names import namesake
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.topics import (
@@ -282,7 +282,7 @@ def _existing(call: GrpcCall, method: str, name: str) -> TopicImage:
     topic = call.node.image.topic(name)
     if topic is None:
         text = f"there is no topic '{name}'"
-        if hint := aws_namesake(call, name):
+        if hint := namesake(call, name):
             text += f": {hint}"
         if name in call.node.internal_topics.names():
             text = f"only Kafka clients, such as kafka-console-consumer, can read '{name}'"

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from functools import cache
-from itertools import compress, islice
+from itertools import compress
 from typing import Final
 
 from odradek.common.slices import Steps, collect, later, release, run, run_if_long
@@ -26,7 +27,7 @@ from odradek.node.metadata.awaited_topics import awaited_configs
 from odradek.node.metadata.image import MetadataImage, TopicImage
 from odradek.node.metadata.topic_names import name_error
 from odradek.node.partition.replica import LED_ELSEWHERE
-from odradek.node.queues.catalog.mistaken_names import aws_namesake, may_be_mistaken, refusal_of_topic
+from odradek.node.queues.catalog.mistaken_names import may_be_mistaken, refusal_of_new_topic, refusal_of_topic
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.proto.kafka.errors import ErrorCode
@@ -48,8 +49,6 @@ TIGHT_BYTES_MAX: Final = 256 * 1024
 FETCH_PARTITION_BYTES_MAX: Final = 1024 * 1024
 FETCH_WAIT_MS_MAX: Final = 60_000
 LEADER_TIMEOUT_S: Final = 2.0
-_WARNINGS_MAX: Final = 10
-"""In one Metadata response."""
 ACKS: Final = {record_pb2.ACKS_UNSPECIFIED: -1, record_pb2.ACKS_ALL: -1, record_pb2.ACKS_LEADER: 1}
 
 
@@ -227,25 +226,33 @@ def _leader(call: GrpcCall, topic: str, index: int, error: int) -> pb.Leader | N
 
 
 async def metadata(call: GrpcCall, request: pb.MetadataRequest) -> pb.MetadataResponse:
-    names = await run(collect(MetadataRequest.MetadataRequestTopic(name=name) for name in request.topics))
-    asked = MetadataRequest(topics=names or None, allow_auto_topic_creation=request.create_topics)
-    before = call.node.image
+    names, refused_topics = await run(_topics_to_look_up(call, request))
+    asked = MetadataRequest(
+        topics=names if request.topics else None, allow_auto_topic_creation=request.create_topics
+    )
     response = await call.handle_locally(asked)
-    if not names:  # the gRPC API has no internal topics
+    if not request.topics:  # the gRPC API has no internal topics
         internal = call.node.internal_topics.names()
         response.topics = [topic for topic in response.topics if topic.name not in internal]
     answer = await run(_described(call, response))
     if names and request.create_topics:
         await _refuse_queue_names(call, answer)
-        _warn_of_aws_names(call, before, answer)
+    answer.topics.extend(refused_topics)
     return answer
 
 
-def _warn_of_aws_names(call: GrpcCall, before: MetadataImage, answer: pb.MetadataResponse) -> None:
-    """Warn only of a topic that this call creates, because an application may use one name for both."""
-    for topic in islice(answer.topics, _WARNINGS_MAX):
-        if before.topic(topic.name) is None and (namesake := aws_namesake(call, topic.name)):
-            topic.warning = f"topic {topic.name} is new: {namesake}"
+def _topics_to_look_up(
+    call: GrpcCall, request: pb.MetadataRequest
+) -> Steps[tuple[list[MetadataRequest.MetadataRequestTopic], Iterable[pb.TopicMetadata]]]:
+    """Return the topics to ask for, and the answers for those that the request must not create."""
+    names, refusals = [], {}
+    for name in request.topics:
+        if request.create_topics and (refusal := refusal_of_new_topic(call, name)):
+            refusals[name] = pb.TopicMetadata(name=name, error=error_of(refusal.error, refusal.message))
+        else:
+            names.append(MetadataRequest.MetadataRequestTopic(name=name))
+        yield
+    return names, refusals.values()
 
 
 async def _refuse_queue_names(call: GrpcCall, answer: pb.MetadataResponse) -> None:

@@ -15,7 +15,7 @@ from odradek.node.api.grpc.refusal import StatusError, invalid, refused
 from odradek.node.calls.named_producers import NUMBER_MAX
 from odradek.node.gateway.publish import PublishCommand, PublishError
 from odradek.node.partition.replicas import ACKS_ALL
-from odradek.node.queues.catalog.mistaken_names import may_be_mistaken, refusal_of_topic
+from odradek.node.queues.catalog.mistaken_names import may_be_mistaken, refusal_of_new_topic, refusal_of_topic
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
@@ -31,6 +31,8 @@ async def publish(call: GrpcCall, request: pb.PublishRequest | pb.PublishStreamR
         async with call.node.publish.in_order(request.topic, request.producer_name):
             if may_be_mistaken(call.ports, request.topic):
                 await _refuse_name_of_queue(call, request.topic)
+            if refusal := refusal_of_new_topic(call, request.topic):
+                raise refused(refusal.error, refusal.message, topic=request.topic)
             command = await run(_command_of(call, request))
             partitions, offsets = await call.node.publish.publish(call.context, command, deadline)
     except PublishError as failure:
