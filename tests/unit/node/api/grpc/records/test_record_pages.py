@@ -194,6 +194,7 @@ async def test_any_text_is_searched_as_it_is(cluster, client, text):
 @pytest.mark.ci
 async def test_the_outcome_of_a_transaction_is_known_behind_an_open_one(cluster, client, monkeypatch):
     topic = await cluster.topic([client.node_id % 3 + 1])
+    everything = {"topic": topic, "isolation_level": "ISOLATION_LEVEL_READ_UNCOMMITTED"}
 
     async def ask(rpc, **request):
         asked, answer = getattr(transaction_pb, f"{rpc}Request"), getattr(transaction_pb, f"{rpc}Response")
@@ -205,8 +206,8 @@ async def test_the_outcome_of_a_transaction_is_known_behind_an_open_one(cluster,
         if ending:
             await ask(ending, transaction=written.transaction)
             marker = {"start": {"offset": written.offsets[0] + 1}, "include_markers": True, "wait_ms": 10_000}
-            assert (await client.ask("ReadRecords", topic=topic, **marker)).records
-    page = await client.ask("ReadRecords", topic=topic)
+            assert (await client.ask("ReadRecords", **everything, **marker)).records
+    page = await client.ask("ReadRecords", **everything)
     outcomes = [pb.RECORD_OUTCOME_OPEN, pb.RECORD_OUTCOME_ABORTED, pb.RECORD_OUTCOME_COMMITTED]
     assert [one.transaction for one in page.records] == outcomes
     attempt = client.node.router.attempt
@@ -217,7 +218,7 @@ async def test_the_outcome_of_a_transaction_is_known_behind_an_open_one(cluster,
         return attempt(context, request, *arguments, **more)
 
     monkeypatch.setattr(client.node.router, "attempt", to_an_earlier_release)
-    page = await client.ask("ReadRecords", topic=topic)
+    page = await client.ask("ReadRecords", **everything)
     assert [one.transaction for one in page.records] == [pb.RECORD_OUTCOME_UNKNOWN] * 3
 
 
