@@ -76,24 +76,27 @@ def test_without_the_setting_an_offset_stays_until_its_log_begins_after_it(broke
         assert not has_offset(stage) and not stage.ask("LIST_GROUPS").groups
 
 
-@pytest.mark.parametrize("reason", ["offset", "member"])
-def test_the_mark_of_a_first_start_stays_as_long_as_its_group(reason, monkeypatch):
+@pytest.mark.parametrize(("reason", "is_set"), [("offset", True), ("member", True), ("offset", False)])
+def test_the_mark_of_a_first_start_stays_as_long_as_its_group(reason, is_set, monkeypatch):
     monkeypatch.setitem(_FIELDS, "offsets.retention.minutes", ("offsets_retention_ms", 1))  # ten seconds
+    settings = {"offsets.retention.minutes": "10080"} if is_set else {}
 
     def has_mark():
         topics = [{"name": STARTED_MARK, "partition_indexes": [0]}]
         (topic,) = stage.ask("OFFSET_FETCH", 7, group_id="t", topics=topics).topics
         return topic.partitions[0].committed_offset >= 0
 
-    with Stage({"offsets.retention.check.interval.ms": "1000"}) as stage:
+    with Stage(settings | {"offsets.retention.check.interval.ms": "1000"}) as stage:
         stage.create("t")
         mark = [{"name": STARTED_MARK, "partitions": [{}]}]
         stage.ask("OFFSET_COMMIT", 9, group_id="t", topics=mark, is_start=True)
         if reason == "offset":
+            stage.wait(8)
             commit(stage)
         else:
             member = Member(stage, "consumer", "t")
-        stage.wait(15)
+            stage.wait(8)
+        stage.wait(7)
         assert has_mark()
 
         if reason == "offset":
@@ -102,7 +105,7 @@ def test_the_mark_of_a_first_start_stays_as_long_as_its_group(reason, monkeypatc
             member.epoch = -1
             assert not member.beat().error_code
         stage.wait(15)
-        assert not has_mark() and not stage.ask("LIST_GROUPS").groups
+        assert has_mark() == bool(stage.ask("LIST_GROUPS").groups) == (not is_set)
 
 
 @pytest.mark.parametrize(

@@ -192,8 +192,8 @@ class OffsetCleanup:
     def _is_expired(self, group: AnyGroup, topic: str, partition: int, committed: CommittedOffset) -> bool:
         if (base_ms := group.unused_since_ms(topic, committed)) is None:
             return False
-        if topic == STARTED_MARK and (not group.is_empty or len(self._stored.offsets_of(group.group_id)) > 1):
-            return False  # it goes last, because the other offsets may yet go with their topics
+        if topic == STARTED_MARK and self._needs_mark(group):
+            return False
         if committed.expire_timestamp_ms != NO_TIMESTAMP:
             return committed.expire_timestamp_ms <= self._now.wall_ms
         if self._now.wall_ms < base_ms + self._config.offsets_retention_ms:
@@ -201,3 +201,11 @@ class OffsetCleanup:
         if self._config.is_offsets_retention_set:
             return True
         return not self._ports.may_resume(topic, committed.topic_id, partition, committed.offset)
+
+    def _needs_mark(self, group: AnyGroup) -> bool:
+        """Whether a group keeps the mark of its first start, without which its next start would skip all records.
+
+        Where offsets expire by time alone, the mark goes last, because the others may yet go with their topics."""
+        if not self._config.is_offsets_retention_set:
+            return True
+        return not group.is_empty or len(self._stored.offsets_of(group.group_id)) > 1

@@ -112,6 +112,9 @@ class PositionFinder:
 
     async def _choose(self, partitions: Sequence[ConsumeProgress]) -> None:
         found = await self._list_offsets((one.key, self._edge_for(one)) for one in partitions)
+        if self._subscription.offset_reset == LATEST:
+            past_end = (one for one in partitions if 0 <= found[one.key].offset <= one.out_of_range)
+            found |= await self._list_offsets((one.key, LATEST) for one in past_end)
 
         def apply() -> Steps[None]:
             for one in partitions:
@@ -122,10 +125,12 @@ class PositionFinder:
         await run(apply())
 
     def _edge_for(self, one: ConsumeProgress) -> int:
-        """Return EARLIEST or LATEST. A partition that is younger than the stream or its group has only new records."""
-        if self._subscription.offset_reset == EARLIEST:
+        """Return EARLIEST or LATEST. A partition that is younger than the stream or its group has only new records.
+
+        So has one that has deleted the stream's position. Its start also shows whether that is past the end instead."""
+        if self._subscription.offset_reset == EARLIEST or one.out_of_range != UNKNOWN_POSITION:
             return EARLIEST
-        if self._subscription.assigned or one.out_of_range != UNKNOWN_POSITION:
+        if self._subscription.assigned:
             return LATEST
         return EARLIEST if self._new_partitions.is_new(one.topic_id, one.index) else LATEST
 

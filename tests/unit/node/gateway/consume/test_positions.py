@@ -98,7 +98,7 @@ async def test_a_stream_that_may_not_commit_reads_anyway(node, caplog):
 @pytest.mark.parametrize(
     ("fields", "offset", "chosen", "move"),
     [
-        (AT_END, 3, 10, "skips"),
+        (AT_END, 3, 5, "skips"),
         (AT_END, 99, 10, "goes back"),
         ({"group_id": "g"}, 99, 5, "goes back"),
         ({"group_id": "g", "exactly_once": True}, 99, 5, "goes back"),
@@ -115,15 +115,15 @@ async def test_a_reset_replaces_an_offset_that_is_out_of_range(node, caplog, fie
     )
 
 
-@pytest.mark.parametrize("offset", [3, 99])
+@pytest.mark.parametrize(("offset", "chosen"), [(3, 5), (99, 10)])
 @on_node
-async def test_a_late_commit_or_acknowledgement_does_not_undo_a_reset(node, offset):
+async def test_a_late_commit_or_acknowledgement_does_not_undo_a_reset(node, offset, chosen):
     await prepare(node, offset)
     client = await node.subscribe(**AT_END)
     await client.commit(offset)
     await client.acknowledge(offset - 1)
     await client.ending(None)
-    assert await stored(node) == 10
+    assert await stored(node) == chosen
 
 
 @on_node
@@ -132,7 +132,7 @@ async def test_a_reset_in_the_middle_of_a_stream_is_stored(node):
     client = await node.subscribe(credit=1, **AT_END)
     await delete_before(node, 8)
     await client.send(credit=10)
-    assert (await stored(node), client.offsets()) == (10, [5])
+    assert (await stored(node), client.offsets()) == (8, [5, 8, 9])
 
 
 @on_node
@@ -140,7 +140,7 @@ async def test_a_reset_leaves_a_valid_offset_of_the_group(node):
     await prepare(node, 7)
     client = await node.subscribe(**AT_END)
     await client.seek(offset=0)
-    assert client.events("reset") == [pb.Reset(topic="t", offset=10)] and await stored(node) == 7
+    assert client.events("reset") == [pb.Reset(topic="t", offset=5)] and await stored(node) == 7
 
 
 @on_node
