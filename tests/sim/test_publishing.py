@@ -6,7 +6,7 @@ import pytest
 from tests.sim.guards.clients import Clients, Refused
 from tests.sim.settings.stage import Stage
 
-from odradek.node.dataplane.fetch_reader import READS_TO_LOG_END
+from odradek.node.replication.follower.replica_fetch import READS_TO_LOG_END
 from odradek.node.requests import one_partition
 from odradek.node.requests.router import after
 

@@ -11,9 +11,14 @@ SIZE = 40_000
 """That of a message. It is too large for the copies of recent writes."""
 
 
+def log_file(node, topic):
+    (path,) = (one for one in node.disk.files() if f"/{topic}-0/" in one and one.endswith(".log"))
+    return path
+
+
 def damage(node, topic, word):
     """Flip a bit of the word in a node's log, and return a function that tells whether the log is whole again."""
-    (path,) = (one for one in node.disk.files() if f"/{topic}-0/" in one and one.endswith(".log"))
+    path = log_file(node, topic)
     whole = node.disk.read(path)
     node.disk.flip_bit(path, whole.index(word))
     return lambda: path in node.disk.files() and node.disk.read(path) == whole
@@ -29,6 +34,44 @@ def test_the_reads_of_followers_do_not_spare_a_consumer_the_check():
         answer = stage.ask("FETCH", 12, topics=topics).responses[0].partitions[0]
         assert answer.error_code == ErrorCode.NOT_LEADER_OR_FOLLOWER
         stage.until(is_whole)
+
+
+def error_at(stage, offset):
+    """That of a consumer's Fetch at the leader."""
+    leader = stage.cluster.nodes[stage.partition("t").leader_id - 1]
+    topics = [{"topic": "t", "partitions": [{"fetch_offset": offset, "partition_max_bytes": 1}]}]
+    return stage.ask("FETCH", 12, topics=topics, to=leader).responses[0].partitions[0].error_code
+
+
+@pytest.mark.parametrize("other_word", [b"last", b"first"])
+def test_two_replicas_that_are_damaged_in_different_places_mend_each_other(other_word):
+    with Stage({}, 2) as stage:
+        stage.create("t", replicas=(1, 2))
+        for word in b"first", b"good", b"last":
+            stage.write("t", word.ljust(SIZE))
+        are_whole = damage(stage.node, "t", b"good"), damage(stage.other, "t", other_word)
+        for offset in 1, 0, 2:
+            error_at(stage, offset)
+            stage.wait(5)
+        assert all(is_whole() for is_whole in are_whole)
+        assert sorted(stage.partition("t").isr_nodes) == [1, 2]
+
+
+def test_a_replica_keeps_its_later_records_while_the_leader_has_the_same_damage():
+    with Stage({}, 2) as stage:
+        stage.create("t", replicas=(1, 2))
+        for word in b"first", b"good", b"last":
+            stage.write("t", word.ljust(SIZE))
+        for node in stage.node, stage.other:
+            damage(node, "t", b"good")
+        error_at(stage, 1)
+        stage.wait(5)
+        assert error_at(stage, 1) == ErrorCode.CORRUPT_MESSAGE
+        assert b"last" in stage.node.disk.read(log_file(stage.node, "t"))
+
+        topics = [{"name": "t", "partitions": [{"offset": 2}]}]
+        stage.ask("DELETE_RECORDS", topics=topics, timeout_ms=1000, to=stage.other)
+        stage.until(lambda: len(stage.partition("t").isr_nodes) == 2)
 
 
 def queue_of_three(stage):

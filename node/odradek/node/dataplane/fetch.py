@@ -26,7 +26,6 @@ from odradek.node.dataplane.fetch_reader import (
     FIRST_WITH_RACK,
     FIRST_WITH_REPLICA_STATE,
     FIRST_WITH_TOPIC_IDS,
-    READS_TO_LOG_END,
     REMOTE_BYTES_MAX,
     REMOTE_LOADS_MAX,
     FetchParams,
@@ -44,6 +43,7 @@ from odradek.node.dataplane.fetch_session import (
 from odradek.node.dataplane.internal_topics import InternalTopics
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.waiters import APPENDED, HW_ADVANCED, INVALIDATED, START_MOVED
+from odradek.node.replication.follower.replica_fetch import READS_TO_LOG_END
 from odradek.node.replication.replication import Replication
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.context import RequestContext

@@ -45,9 +45,6 @@ READ_COMMITTED: Final = 1
 FIRST_WITH_RACK: Final = 11
 FIRST_WITH_TOPIC_IDS: Final = 13
 FIRST_WITH_REPLICA_STATE: Final = 15
-READS_TO_LOG_END: Final = -3
-"""The replica id with which a node reads above the high watermark without being a follower, like a future replica in
-Kafka. Any other client that sends it is a consumer."""
 NO_RECORDS: Final = -(2**31)
 """A value of a Fetch's `max_bytes` that withholds even the first batch. Quota throttling sets it."""
 DISK_WAITS_MAX: Final = 4

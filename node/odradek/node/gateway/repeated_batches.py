@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 from odradek.common.slices import Steps, run
 from odradek.node.calls.partition_requests import fetch_within_limit
-from odradek.node.dataplane.fetch_reader import READS_TO_LOG_END
+from odradek.node.replication.follower.replica_fetch import READS_TO_LOG_END
 from odradek.node.requests import one_partition
 from odradek.node.requests.router import NoAnswerError, Router
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit

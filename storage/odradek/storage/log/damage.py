@@ -21,8 +21,7 @@ segment of which the journal restores a part is missed only by a read. If the fi
 corrupted to the neighbouring epoch, that shows only when a follower's Fetch ends with it, or when recovery after a
 crash compares it with the epoch checkpoint, which a power cut may have lost.
 
-Once another replica has the lost records, the node's `partition/damaged_replica` truncates the log at the first lost
-offset (`PartitionLog.repair`), and fetches them again.
+Once another replica has the lost records, the node fetches them again (`partition/damaged_replica`).
 """
 
 from __future__ import annotations

@@ -40,11 +40,12 @@ def read_for_consumer(
 def read_damaged_batch(log: PartitionLog, offset: int) -> Buffer | ErrorCode:
     """Return the batch at which a read has failed with CORRUPT_MESSAGE, if only its checksum is wrong.
 
-    This is for a queue, which goes on behind such a batch. The caller must deliver none of its records.
+    A queue goes on behind such a batch, and a follower replaces it. The caller must deliver none of its records.
     """
     local = log.local
     assert local is not None, f"{log.name} was read at offset {offset}, but is not loaded"
     segment = local.segments[local.segments.number_of(offset)]
+    local.segments.use(segment)
     try:
         batch = segment.read(offset, 1, log.offsets.high_watermark, min_one_batch=True, verifies=False)
     except DiskError as error:

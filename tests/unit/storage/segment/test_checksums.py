@@ -12,6 +12,7 @@ from odradek.storage.log.region import Region, RegionGoneError
 from odradek.storage.log_config import LogConfig
 from odradek.storage.partition import upkeep
 from odradek.storage.partition.fetch_reads import read_damaged_batch
+from odradek.storage.partition.overwriting import overwrite
 from odradek.storage.segment.batch_order import BatchOrder
 from odradek.storage.segment.batch_positions import PREFIX_SIZE
 
@@ -167,3 +168,21 @@ def test_a_queue_can_learn_the_extent_of_a_damaged_batch():
     _rot(storage, 3)
     assert _read(log, 3) is CORRUPT
     assert read_damaged_batch(log, 3) == storage.memory.read(PATH)[3 * SIZE : 4 * SIZE]
+
+
+@pytest.mark.parametrize(
+    ("position", "is_mended"),
+    [(5000, True), (18, True), (30, False)],
+    ids=["record", "checksum", "timestamp"],
+)
+def test_a_batch_is_overwritten_only_with_its_original_and_if_its_header_was_right(position, is_mended):
+    storage, log = _filled()
+    whole = storage.memory.read(PATH)
+    storage.memory.flip_bit(PATH, 3 * SIZE + position)
+    assert _read(log, 3) is CORRUPT
+    other_records = batch(base_offset=3, value=b"x" * len(VALUE))
+    for copy in b"", other_records, read_damaged_batch(log, 3), whole[:SIZE]:
+        assert not finish(overwrite(log, copy))
+    assert finish(overwrite(log, whole[3 * SIZE : 4 * SIZE])) == is_mended
+    storage.memory.crash()
+    assert (storage.memory.read(PATH) == whole, log.damaged_offset) == (is_mended, -1 if is_mended else 3)

@@ -9,6 +9,7 @@ from odradek.common.slices import Steps
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.replication.follower.fetcher_kinds import FetcherKind
 from odradek.node.replication.follower.follower import FollowerPorts, LeaderFetchers, ReplicaFetcher
+from odradek.node.replication.follower.mending import mend
 from odradek.node.replication.follower.session_handler import FetchState
 
 
@@ -44,9 +45,7 @@ class ReplicaFetchers:
         kind = FetcherKind.MAIN if self._ports.node_id in partition.replica.isr else FetcherKind.LAGGING
         followed = FetchState(partition.topic_id, partition.index, kind)
         is_damaged = partition.log.damaged_offset >= 0
-        source.by_kind[kind].follow(
-            partition, followed, self._ports.catch_up.repair(partition) if is_damaged else None
-        )
+        source.by_kind[kind].follow(partition, followed, mend(self._ports, partition) if is_damaged else None)
 
     def unfollow(self, partition: LocalPartition) -> None:
         source = self._source_of.pop(partition, None)

@@ -17,7 +17,11 @@ from odradek.proto.kafka.timestamps import EARLIEST_LOCAL
 __all__ = ["FetchRequest", "FetchResponse", "ListOffsetsRequest", "ListOffsetsResponse"]
 
 FETCH_VERSION: Final = 17
+BY_NAME_VERSION: Final = 12
 LIST_OFFSETS_VERSION: Final = 8
+READS_TO_LOG_END: Final = -3
+"""The replica id with which a node reads above the high watermark without being a follower, like a future replica in
+Kafka. Any other client that sends it is a consumer."""
 
 ListedOffset = ListOffsetsResponse.ListOffsetsPartitionResponse
 
@@ -48,6 +52,18 @@ def fetch_request(
         parts.append(_FORGOTTEN.pack(topic_id, _ONE_PARTITION, index))
     parts.append(_TAIL.pack(_BEFORE_REPLICA_STATE, node_id, broker_epoch))
     return b"".join(parts)
+
+
+def batch_request(partition: LocalPartition, offset: int) -> FetchRequest:
+    """Build a Fetch of `BY_NAME_VERSION` for the one batch that holds `offset`. It reports no follower's position."""
+    asked = FetchRequest.FetchPartition(
+        partition=partition.index,
+        current_leader_epoch=partition.replica.leader_epoch,
+        fetch_offset=offset,
+        partition_max_bytes=1,
+    )
+    topic = FetchRequest.FetchTopic(topic=partition.topic, partitions=[asked])
+    return FetchRequest(replica_id=READS_TO_LOG_END, max_bytes=1, topics=[topic])
 
 
 def list_offsets_request(partition: LocalPartition, node_id: int, position: int) -> ListOffsetsRequest:
