@@ -9,15 +9,9 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Mapping, Set
 
-from odradek.client.backup.restoring.plan import RestorePlan
-from odradek.v1.backup_service_pb2 import ClusterSnapshot
-
 
 def undoing_commands(
-    plan: RestorePlan,
-    target: ClusterSnapshot,
-    settings: Mapping[str, Mapping[str, str]],
-    lifted: Mapping[str, Set[str]],
+    settings: Mapping[str, Mapping[str, str]], lifted: Mapping[str, Set[str]]
 ) -> Iterator[str]:
     """Yield the commands in the order in which they must run.
 

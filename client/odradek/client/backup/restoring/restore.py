@@ -196,7 +196,6 @@ class Restore:
         self.aws = aws
         self._source = plan.snapshot
         self._target = target
-        self._target_before = target
         self._options = options
         self._names = {topic.name for topic in plan.topics}
         self._queue_topics = queue_topics(plan.snapshot)
@@ -338,7 +337,7 @@ class Restore:
         Call it after `run`: a topic's own settings depend on the defaults that the restore gives the cluster."""
         settings = {one.name: self._settings(one) for one in self.plan.topics}
         lifted = {topic: changes.keys() for topic, changes in self._lifted.items()}
-        return list(undoing_commands(self.plan, self._target_before, settings, lifted))
+        return list(undoing_commands(settings, lifted))
 
     def _restore_id(self, snapshot: pb.ClusterSnapshot) -> RestoreId | None:
         """Return the id that an interrupted run has given to its topics, without their losses.
