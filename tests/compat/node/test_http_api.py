@@ -94,7 +94,8 @@ async def test_the_largest_record_is_published_and_read(api):
     await api.ok("CreateTopic", {"name": "t", "configs": {"max.message.bytes": "20000000"}})
     value = random.Random(1).randbytes(16 * 2**20 - 100)
     body = json.dumps({"topic": "t", "records": [{"value": b64encode(value).decode()}]}).encode()
-    await api.ok("Publish", iter((body[:10], body[10:])))  # in chunks, without a length
+    chunks = iter((body[:10], body[10:]))  # without a length
+    await api.ok("Publish", chunks, connect_protocol_version="1")
     (partition,) = (await api.ok("Fetch", {"partitions": [{"topic": "t"}]}))["partitions"]
     assert [one.value for one in iter_records(b64decode(partition["recordBatches"]))] == [value]
     await until(lambda: not api.node.memory.used_bytes)

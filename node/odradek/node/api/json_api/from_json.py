@@ -53,13 +53,16 @@ _EXPECTED: Final = {
 }
 
 
-def to_protobuf(descriptor: Any, text: bytes | bytearray, elements_max: int | None = None) -> Steps[bytes]:
+def to_protobuf(
+    descriptor: Any, text: bytes | bytearray, elements_max: int | None = None, *, means_base64: bool = True
+) -> Steps[bytes]:
     """Encode the message that `text` has as JSON. No text is the empty message. Raises StatusError.
 
-    `elements_max` limits the length of each list."""
+    `elements_max` limits the length of each list. Unless the client `means_base64`, a key or value in base64 must end
+    with padding, which no word does."""
     if encoding := marked_encoding(text):
         raise invalid(f"the request is in {encoding.upper()}: send it in UTF-8")
-    reader = _JsonReader(text, elements_max)
+    reader = _JsonReader(text, elements_max, means_base64)
     if (yield from reader.peek()):
         yield from reader.message(descriptor)
     if (yield from reader.peek()):
@@ -84,8 +87,9 @@ def _by_name(descriptor: Any) -> dict[str, JsonField]:
 class _JsonReader:
     """Reads JSON from the front of a text, and appends its protobuf encoding to `encoded`."""
 
-    def __init__(self, text: bytes | bytearray, elements_max: int | None) -> None:
+    def __init__(self, text: bytes | bytearray, elements_max: int | None, means_base64: bool = True) -> None:
         self._text = text
+        self._means_base64 = means_base64
         self._elements_max = elements_max
         self._at = len(MARK.encode()) if text.startswith(MARK.encode()) else 0
         self._path: list[str] = []
@@ -192,6 +196,10 @@ class _JsonReader:
             self.encoded += last
         except binascii.Error:
             raise self._fault(f"this is not base64, in which hello is aGVsbG8={_advice(field)}") from None
+        if field.alternatives and not self._means_base64 and rest and not rest.endswith(b"="):
+            raise self._fault(
+                f"this may be base64 or plain text{_advice(field)}. For base64, add ?format=base64 to the URL"
+            )
 
     def _begin(self, field: JsonField) -> int:
         self.encoded += uvarint(field.number << 3 | _WITH_LENGTH) + _LENGTH

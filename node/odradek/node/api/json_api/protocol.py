@@ -59,6 +59,11 @@ def format_of(request: Request) -> str:
     return wanted
 
 
+def means_base64(request: Request) -> bool:
+    """Return whether the client is known to write bytes in base64: it says so, or is a library for Connect."""
+    return request.query_params.get("format") == "base64" or "connect-protocol-version" in request.headers
+
+
 def error_response(refusal: StatusError) -> Response:
     """Build Connect's error. `reason`, `metadata` and `retryDelayMs` repeat its `details` in plain JSON."""
     error: dict[str, Any] = {"code": refusal.status.name.lower(), "message": refusal.message}

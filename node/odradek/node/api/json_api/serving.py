@@ -57,8 +57,9 @@ class JsonApi:
         only_reads = name in read_only.READING
 
         async def parse(body: bytearray) -> bytes:
+            elements_max, means_base64 = ELEMENTS_MAX if only_reads else None, protocol.means_base64(request)
             return await run(
-                to_protobuf(rpc.descriptor.input_type, body, ELEMENTS_MAX if only_reads else None)
+                to_protobuf(rpc.descriptor.input_type, body, elements_max, means_base64=means_base64)
             )
 
         async def receive() -> Any:

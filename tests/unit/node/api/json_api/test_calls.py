@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-from base64 import b64encode
 
 import pytest
 from tests.support.clients.http_api import PATHS, UNARY
@@ -24,7 +23,7 @@ WAIT = json.dumps(FETCH | {"maxWaitMs": 60_000}).encode()
 
 
 def publishing(value):
-    return {"topic": "t", "records": [{"value": b64encode(value).decode()}]}
+    return {"topic": "t", "records": [{"valueText": value.decode()}]}
 
 
 async def create(api):

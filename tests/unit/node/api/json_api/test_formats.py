@@ -128,3 +128,16 @@ async def test_records_and_messages_of_a_queue_are_published_found_and_read(api)
             "parameters"
         ]
     assert {"keyText", "valueJson"} <= document["components"]["schemas"]["Record"]["properties"].keys()
+
+
+async def test_a_word_that_is_base64_by_chance_needs_a_request_that_means_base64(api):
+    await api.ok("CreateTopic", {"name": "t", "partitionCount": 1})
+    for record in {"value": "paid"}, {"key": "bill"}, {"headers": [{"key": "h", "value": "YQ"}]}:
+        request = {"topic": "t", "records": [record]}
+        refused = await api.post("Publish", request)
+        assert refused.status == 400 and "Text" in refused.message and "?format=base64" in refused.message
+        await api.ok("Publish", request, connect_protocol_version="1")
+        await api.ok(PATHS["Publish"] + "?format=base64", request)
+    assert (await api.post("ReadRecords", {"topic": "t", "filter": {"key": "bill"}})).status == 400
+    padded = {"topic": "t", "records": [{"key": "", "value": "YQ==\n"}]}
+    assert (await api.ok("Publish", padded))["offsets"] == ["6"]

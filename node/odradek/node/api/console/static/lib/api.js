@@ -35,6 +35,7 @@ async function send(method, path, request, { signal, authorization, field, timeo
   const headers = {
     "content-type": "application/json",
     "client-id": "odradek-console",
+    "connect-protocol-version": "1",
     "connect-timeout-ms": TIMEOUT_MS,
   };
   if (authorization ?? session) headers.authorization = authorization ?? `Session ${session}`;
