@@ -59,10 +59,14 @@ def misspelling(name: str, listeners: Collection[str] = ()) -> str | None:
     """Returns a sentence that says which setting `name` must be meant as, or None if the name can be right.
 
     `listeners` are the names that `listener.name.NAME.` may have; if it is empty, any is accepted."""
-    if broker_definition(name) or is_foreign(name) or len(name) > _NAME_LENGTH_MAX:
+    if broker_definition(name) or len(name) > _NAME_LENGTH_MAX:
         return None
-    if (topic := topic_definitions().get(name.removeprefix("default."))) and topic.synonyms:
-        return f"{name} is a topic setting: did you mean {topic.synonyms[0]}, the default of all topics?"
+    if topic := topic_definitions().get(name.removeprefix("default.")):
+        if topic.synonyms:
+            return f"{name} is a topic setting: did you mean {topic.synonyms[0]}, the default of all topics?"
+        return f"{name} is a topic setting, and has no default for all topics: set it on each topic."
+    if is_foreign(name):
+        return None
     if name.startswith(LISTENER_PREFIX):
         meant = _meant_for_listener(name, listeners)
     else:

@@ -73,6 +73,8 @@ def test_the_settings_of_plugins_and_of_other_releases_and_listeners_are_not(nam
         ({"environ": {"KAFKA_LOG_RETENTION_HOUR": "-1"}}, "KAFKA_LOG_RETENTION_HOUR"),
         ({"environ": {"KAFKA_ODRADEK_HTTP_PORT": "9644"}}, "odradek.http.port is not a"),
         ({"assignments": ["odradek.frobnicate=1"]}, "odradek.frobnicate is not a setting"),
+        ({"assignments": ["confluent.value.schema.validation=true"]}, "set it on each topic"),
+        ({"assignments": ["remote.storage.enable=true"]}, "set it on each topic"),
     ],
 )
 def test_a_node_does_not_start_with_one(sources, words):
