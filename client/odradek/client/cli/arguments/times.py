@@ -1,9 +1,11 @@
 """Parses and formats times for all commands. An invalid or ambiguous time raises a ValueError. The forms are:
 
 1790000000                 since 1970 in s, ms, us or ns: the magnitude tells which; 1790000000.25 has a fraction
-2026-01-31, 20260131       the start of this day in UTC
-2026-01-31T08:00:00+01:00  ISO 8601; without a zone it is UTC
+2026-01-31, 20260131       the start of this day
+2026-01-31T08:00:00+01:00  ISO 8601
 -1h30m                     this long ago; the unit is required
+
+A date or time without a zone is ambiguous, unless the machine's own time is UTC.
 """
 
 from __future__ import annotations
@@ -16,10 +18,7 @@ from odradek.client.text.quantities import parse_duration_ms
 if TYPE_CHECKING:
     from datetime import datetime
 
-ALLOWED: Final = (
-    "2026-01-31, 2026-01-31T08:00:00Z (without a zone it is UTC), -1h (an hour ago),"
-    " or a Unix timestamp in s, ms, us or ns"
-)
+ALLOWED: Final = "2026-01-31T08:00:00Z, -1h (an hour ago), or a Unix timestamp in s, ms, us or ns"
 
 #: Smaller numbers are read as seconds since 1970: as milliseconds they would be before April 1971.
 #: A thousand times this separates milliseconds from microseconds, and so on.
@@ -56,7 +55,7 @@ def parse_time_ms(text: str, now_ms: int, *, small_is_ms: bool = False) -> int:
         if _DATE_AND_SIGN.match(text):
             # Python reads the +05:00 of 2026-01-31+05:00 as the time of day, XML as the zone.
             raise _ambiguous(text, f"{moment.isoformat()}Z", f"{moment.date()}T00:00:00 in another zone")
-        time_ms = _since_1970_ms(moment)
+        time_ms = _since_1970_ms(text, moment)
     if time_ms < 0:
         raise ValueError(f"{text!r} is before 1970, and no record is that old")
     return time_ms
@@ -91,7 +90,7 @@ def _number_ms(text: str, now_ms: int, small_is_ms: bool) -> int:
     if date is not None and not 1970 <= date.year < 2100:
         date = None
     if date is not None and digits == 8:
-        return _since_1970_ms(date)
+        return _since_1970_ms(text, date)
     if small_is_ms and number < _SMALL:
         return number
     # 2026, 202612, 2026353, 261219 and 19122026 are rather a year, a month or a day than seconds in 1970.
@@ -129,9 +128,18 @@ def _moment(text: str) -> datetime | None:
         return None
 
 
-def _since_1970_ms(moment: datetime) -> int:
+def _since_1970_ms(text: str, moment: datetime) -> int:
     from datetime import UTC
 
     if moment.tzinfo is None:
+        try:
+            local = moment.astimezone()
+        except (OSError, OverflowError, ValueError):  # the system has no zone for such a year
+            local = moment
+        if local.utcoffset():
+            raise ValueError(
+                f"{text!r} has no time zone: write {local.isoformat()} for this machine's,"
+                f" or {moment.isoformat()}Z for UTC"
+            )
         moment = moment.replace(tzinfo=UTC)
     return round(moment.timestamp() * 1000)

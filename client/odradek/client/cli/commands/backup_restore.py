@@ -46,7 +46,7 @@ def fill_restore(verb: CommandParser) -> None:
         "--until",
         type=argument(_time_ms),
         metavar="TIME",
-        help="restore to this point in time, such as 2026-01-31T08:00:00Z (UTC by default), leaving out later records",
+        help="restore to this point in time, such as 2026-01-31T08:00:00Z, leaving out later records",
     )
     verb.add_argument(
         "--topic",

@@ -19,7 +19,7 @@ NOW = 1_790_000_000_000
         ("@1790000000", OffsetSpec("timestamp", 1_790_000_000_000)),
         ("@2026-01-31T08:00:00Z", OffsetSpec("timestamp", 1_769_846_400_000)),
         ("@2026-01-31T09:00:00+01:00", OffsetSpec("timestamp", 1_769_846_400_000)),
-        ("@2026-01-31", OffsetSpec("timestamp", 1_769_817_600_000)),
+        ("@2026-01-31T00:00Z", OffsetSpec("timestamp", 1_769_817_600_000)),
         ("@-1h30m", OffsetSpec("timestamp", NOW - 5_400_000)),
     ],
 )

@@ -1,8 +1,32 @@
+import time
+
 import pytest
 
 from odradek.client.cli.arguments.times import format_time_ms, parse_time_ms
 
 NOW = 1_790_000_000_000
+
+
+@pytest.fixture(autouse=True)
+def set_zone():
+    with pytest.MonkeyPatch.context() as patch:
+
+        def set_zone(zone):
+            patch.setenv("TZ", zone)
+            time.tzset()
+
+        set_zone("UTC0")
+        yield set_zone
+    time.tzset()
+
+
+@pytest.mark.parametrize("text", ["2026-01-31", "20260131", "2026-01-31T00:00:00"])
+def test_a_time_needs_a_zone_unless_the_machine_has_utc(set_zone, text):
+    set_zone("CET-1")
+    with pytest.raises(ValueError, match=r"2026-01-31T00:00:00\+01:00 .* 2026-01-31T00:00:00Z"):
+        parse_time_ms(text, NOW)
+    assert parse_time_ms("2026-01-31T00:00:00Z", NOW) == 1_769_817_600_000
+    assert parse_time_ms("1790000000", NOW) == NOW
 
 
 @pytest.mark.parametrize(

@@ -34,7 +34,7 @@ def test_seek_describe_delete(orders):
     head, titles, row = orders("group", "describe", "g-one").out.splitlines()
     assert "lag 2" in head and head.endswith("s behind") and titles.endswith("BEHIND") and row.endswith("s")
     assert orders("group", "seek", "g-two", "--to-group", "g-one").code == exits.OK
-    assert orders("group", "seek", "g-two", "--to", "@2000-01-01").out.split()[-1] == "0"
+    assert orders("group", "seek", "g-two", "--to", "@2000-01-01T00:00Z").out.split()[-1] == "0"
     earlier = orders("group", "seek", "g-two", "--to", "@-3600000")
     assert earlier.out.split()[-1] == "0" and "is read as @-3600000ms" in earlier.err
     assert orders("group", "seek", "g-two", "--to", "@-0s").out.split()[-1] == "5"

@@ -23,7 +23,7 @@ def test_a_terminal_is_asked(odradek, server, topic, answer, code):
     odradek("topic", "create", topic, "-p", "2")
     for time in ("2026-01-31", "2026-02-01", "2026-02-02"):
         odradek("produce", topic, "-p", "1", "-k", "k", "--tombstone", "-T", time)
-    ended, printed = at_terminal(server, answer, "topic", "trim-prefix", topic, "-o", "@2026-02-02")
+    ended, printed = at_terminal(server, answer, "topic", "trim-prefix", topic, "-o", "@2026-02-02T00:00Z")
     assert ended == code, printed
     assert re.search(
         rf"{topic}/1 +0 +1 +2 +2026-01-31T00:00:00.000Z +2026-02-01T00:00:00.000Z\n"
