@@ -48,16 +48,18 @@ def fill(parser: CommandParser) -> None:
             action="store_true",
             help="include versions that were soft-deleted (hidden, but still stored)",
         )
-    for verb in (
-        add("register", _register, "add a schema as a subject's next version", "orders-value order.avsc"),
-        add(
-            "check",
-            _check,
-            "test whether the registry would accept a schema as a subject's next version; exit with 1"
-            " if the change is incompatible",
-            "orders-value order.avsc",
-        ),
-    ):
+    register = add(
+        "register", _register, "add a schema as a subject's next version", "orders-value order.avsc"
+    )
+    check = add(
+        "check",
+        _check,
+        "test whether the registry would accept a schema as a subject's next version; exit with 1"
+        " if the change is incompatible",
+        "orders-value order.avsc",
+    )
+    check.add_argument("--allow-new", action="store_true", help="accept a subject that has no versions yet")
+    for verb in (register, check):
         verb.add_argument("file", metavar="FILE", help="the schema file, or - for stdin")
         verb.add_argument(
             "--type", type=str.lower, choices=("avro", "protobuf", "json"),
@@ -213,6 +215,12 @@ async def _check(options: argparse.Namespace) -> int:
     async with await open_registry(options) as registry:
         answer = await registry.call("POST", path, request)
         is_new = not await registry.get(_subject(options, "versions"), [])
+    if is_new and not options.allow_new:
+        raise exits.CommandError(
+            f"the subject {printable(options.subject)} has no version to compare with: check its name with"
+            " `odradek schema list`, or add --allow-new if it is new",
+            exits.NOT_FOUND,
+        )
     fits, reasons = answer["is_compatible"], answer.get("messages", [])
     verdict = "compatible" + ", as it has no versions yet" * is_new if fits else "not compatible"
     text = "\n  ".join(map(printable, [f"{options.subject}: {verdict}", *reasons]))

@@ -121,8 +121,9 @@ def test_schemas_are_registered_checked_and_read(broker, schema, alone, tmp_path
     (tmp_path / "first.json").write_text(first, "utf-16", newline="\r\n")
     (tmp_path / "next.avsc").write_text(record("Order", id="long", note="string"), "utf-8-sig")
     (tmp_path / "outer.avsc").write_text(record("Outer", order="Order"))
-    assert "no versions yet" in schema("check a/b first.json")
-    assert "Order" in schema("check a outer.avsc", exits.FAILED)
+    assert "--allow-new" in schema("check a/b first.json", exits.NOT_FOUND)
+    assert "no versions yet" in schema("check a/b first.json --allow-new")
+    assert "Order" in schema("check a outer.avsc --allow-new", exits.FAILED)
     assert schema("register a/b first.json") == "a/b: version 1, id 1\n"
     for verb in "check", "register":
         assert "note" in schema(f"{verb} a/b next.avsc", exits.FAILED)
