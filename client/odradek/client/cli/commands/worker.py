@@ -146,15 +146,21 @@ def _load_and_serve(options: argparse.Namespace) -> None:
     from odradek.client.cli.worker_target import load_target
     from odradek.client.runtime.forking import disable_grpc_fork_handlers
 
-    load = partial(load_target, options.target, WorkerDefaults(options), options.log_level)
+    defaults = WorkerDefaults(options)
+    load = partial(load_target, options.target, defaults, options.log_level)
     place: Callable[[list[Service]], list[Service]] = list
     if options.processes:
         from odradek.client.cli.processes.pool import in_processes
         from odradek.client.cli.processes.process import ProcessLauncher
 
         place = partial(in_processes, options.target, load, ProcessLauncher(), options.processes)
+
+    def check_and_place(services: list[Service]) -> list[Service]:
+        defaults.check_cluster_is_used()
+        return place(services)
+
     disable_grpc_fork_handlers()  # another library of the program may open the first channel
-    _run_to_the_end(_serve(load(), place, options.health))
+    _run_to_the_end(_serve(load(), check_and_place, options.health))
 
 
 def _run_to_the_end(serving: Coroutine[Any, Any, None]) -> None:

@@ -43,6 +43,19 @@ class WorkerDefaults(defaults.Defaults):
         """Apply the defaults to this process. Call it before the program is imported."""
         defaults.current = self
 
+    def check_cluster_is_used(self) -> None:
+        """Raise CommandError if the options name a cluster, and all patterns of the program name other ones."""
+        from odradek.client.connection.cluster import parse_addresses
+
+        if not (self._options.server or self._options.profile) or not self._logins or None in self._logins:
+            return
+        ours, named = self.pattern_addresses(), sorted(filter(None, self._logins))
+        if _endpoints(parse_addresses(ours)).isdisjoint(_endpoints(parse_addresses(",".join(named)))):
+            raise exits.usage(
+                f"the program names {' and '.join(named)}, and would not work on {ours}: take the address out of"
+                " the program, or leave out --server and --profile"
+            )
+
     def pattern_addresses(self) -> str:
         try:
             return ",".join(self.cluster().servers)

@@ -132,3 +132,15 @@ def test_a_worker_logs_in_with_the_variables(install, tmp_path, names_address):
             "tasks:worker",
         ]
         assert subprocess.run(command, cwd=tmp_path, timeout=60).returncode == 42
+
+
+@pytest.mark.parametrize("flags", ["-s localhost:1", "--profile a"])
+@pytest.mark.parametrize("second", [None, "localhost:1,localhost:5"])
+def test_a_worker_must_use_the_cluster_that_its_command_names(install, profiles_file, flags, second):
+    profiles_file.write_text(PROFILES)
+    defaults = install(flags)
+    Cluster("localhost:4")
+    with pytest.raises(exits.CommandError, match="names localhost:4"):
+        defaults.check_cluster_is_used()
+    Cluster(second)
+    defaults.check_cluster_is_used()
