@@ -4,6 +4,7 @@ import pytest
 from tests.unit.client.backup.service_site import DAY_S, now_s, run
 
 from odradek.client.backup.location.archive import Archive, BackupError, files_of, name_of
+from odradek.client.backup.saving.scrubbing import Scrubber
 
 SECRET = b"secret"
 MAKERS = ["service", pytest.param("create", marks=pytest.mark.ci)]
@@ -130,7 +131,9 @@ def test_the_records_of_a_deleted_topic_are_gone(site):
     run(scenario)
 
 
-def test_a_damaged_chunk_that_must_be_cut_fails_only_one_single_backup(site):
+def test_a_damaged_chunk_that_must_be_cut_fails_only_one_single_backup(site, monkeypatch):
+    monkeypatch.setattr(Scrubber, "_due_files", lambda _: [])  # as in a large location
+
     async def scenario():
         log = await fill(site)
         name = name_of(site.backups[-1].manifest.chunks[1])

@@ -17,6 +17,7 @@ inherits the last backup's chunks only if it was not compacted since, and its le
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable
@@ -33,14 +34,17 @@ from odradek.client.backup.location.archive import (
     BackupError,
     list_name,
     name_of,
+    time_of,
 )
 from odradek.client.backup.location.identity import ClusterIdentity
 from odradek.client.backup.location.inventory import Inventory
 from odradek.client.backup.location.owner import check_owner
 from odradek.client.backup.location.promoted import refuse_if_replaced
+from odradek.client.backup.location.pruning import Pruner
 from odradek.client.backup.saving.erasing import Erasures
 from odradek.client.backup.saving.fetching import fetch, fetch_chunk
 from odradek.client.backup.saving.packing import ChunkWriter, as_new_copy, checksum
+from odradek.client.backup.saving.scrubbing import Scrubber
 from odradek.client.backup.saving.trims import note_trims
 from odradek.client.backup.snapshots import queue_topics, topic_ids
 from odradek.client.errors import OdradekError, UnknownTopicError
@@ -118,7 +122,7 @@ async def create_backup(
     progress: Progress,
     warn: Callable[[str], object],
 ) -> Backup:
-    """Make a single backup. Unless `is_full`, it uses the chunks that the archive has, without reading them."""
+    """Make a single backup. Unless `is_full`, it uses the chunks that the archive has, and verifies a share of them."""
     snapshot = await first_snapshot(calls, warn)
     await refuse_if_replaced(archive, snapshot)
     if not takes_over:
@@ -127,6 +131,8 @@ async def create_backup(
     await inventory.refresh(archive)
     previous_id = inventory.sources[0].backup_id if inventory.sources else ""
     later_ids = [one for one in inventory.manifests if one > previous_id]
+    if previous_id and not is_full:
+        await _scrub(calls, archive, inventory, warn)
     backup_id = inventory.begin_backup()
     await archive.write(backup_id, BackupManifest())
     writer = ChunkWriter(archive, inventory, backup_id, packs=False)
@@ -150,6 +156,16 @@ async def create_backup(
             with suppress(OSError):  # the keys may lack the right to delete
                 await archive.delete(earlier.backup_id)
     return backup
+
+
+async def _scrub(calls: Calls, archive: Archive, inventory: Inventory, warn: Callable[[str], object]) -> None:
+    """Verify as many files as the service would have since the last backup, so that this one builds on no damage."""
+    elapsed_s = time.time() - time_of(inventory.sources[0].backup_id).timestamp()
+    scrubber = Scrubber(inventory, Pruner(inventory), round(max(elapsed_s, 0) * 1000), warn)
+    try:
+        await scrubber.run(calls, archive, math.inf)
+    except OSError as error:
+        warn(f"old files are not verified: {error}")
 
 
 async def first_snapshot(calls: Calls, warn: Callable[[str], object]) -> ClusterSnapshot:

@@ -1,4 +1,4 @@
-"""Verifies a few of the location's files after each backup of the service, and mends those that are damaged.
+"""Verifies a few of the location's files with each backup, and mends those that are damaged.
 
 Backups share their files, so one wrong byte would spoil all later backups too. The name of a file of records has its
 checksum, so only a damaged one needs a manifest. A file is mended in place, from the cluster, which makes all its

@@ -398,7 +398,9 @@ def test_a_transaction_that_the_time_cuts_in_one_partition_is_aborted_in_all(sou
     source.wait_for_records("t", 3, committed=True)
     stop = moment()
     backups.create(source)
-    assert "has no record from before 2020" in backups.run("restore", target, "--until", "2020-01-01").err
+    assert (
+        "has no record from before 2020" in backups.run("restore", target, "--until", "2020-01-01T00:00Z").err
+    )
     backups.restore(target, "--until", stop)
     assert (len(records(target, "t")), values(target, "t")) == (2, [b"next"])
 
@@ -574,7 +576,8 @@ def test_a_damaged_backup_is_reported_and_changes_nothing(source, target, backup
         assert done.code == exits.FAILED and said in done.err
     with target.admin() as admin:
         assert list(admin.list_topics()) == []
-    mended = backups.create(source, *(["--full"] if damage is flip else []))["id"]
+    assert backups.run("create", source).code == 0
+    mended = max(backups.folder.glob("backups/*.backup")).stem
     assert backups.run("verify", None, "--backup", mended).code == 0
 
 
