@@ -58,8 +58,8 @@ def to_protobuf(
 ) -> Steps[bytes]:
     """Encode the message that `text` has as JSON. No text is the empty message. Raises StatusError.
 
-    `elements_max` limits the length of each list. Unless the client `means_base64`, a key or value in base64 must end
-    with padding, which no word does."""
+    `elements_max` limits the length of each list. Unless the client `means_base64`, a key or value in base64 must
+    look like no word."""
     if encoding := marked_encoding(text):
         raise invalid(f"the request is in {encoding.upper()}: send it in UTF-8")
     reader = _JsonReader(text, elements_max, means_base64)
@@ -82,6 +82,11 @@ def is_json(data: bytes) -> Steps[bool]:
 @cache
 def _by_name(descriptor: Any) -> dict[str, JsonField]:
     return {name: field for field in members_of(descriptor) for name in (field.name, field.json_name)}
+
+
+def _may_be_word(end: bytearray, decoded_start: bytearray) -> bool:
+    """Whether base64 could be plain text by chance. No word has padding, or decodes to six characters of text."""
+    return bool(end) and not end.endswith(b"=") and not re.fullmatch(rb"[\t\n\r -~]{6,}", decoded_start)
 
 
 class _JsonReader:
@@ -178,6 +183,7 @@ class _JsonReader:
         if (yield from self.peek()) != '"':
             raise self.unexpected("a string in base64", _advice(field))
         data, rest = (yield from self._string("")), bytearray()
+        begin = len(self.encoded)
         try:
             if _UUID.fullmatch(data) or ((b"-" in data or b"_" in data) and (b"+" in data or b"/" in data)):
                 raise binascii.Error
@@ -196,7 +202,11 @@ class _JsonReader:
             self.encoded += last
         except binascii.Error:
             raise self._fault(f"this is not base64, in which hello is aGVsbG8={_advice(field)}") from None
-        if field.alternatives and not self._means_base64 and rest and not rest.endswith(b"="):
+        if (
+            field.alternatives
+            and not self._means_base64
+            and _may_be_word(rest, self.encoded[begin : begin + 12])
+        ):
             raise self._fault(
                 f"this may be base64 or plain text{_advice(field)}. For base64, add ?format=base64 to the URL"
             )

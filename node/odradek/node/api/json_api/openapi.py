@@ -55,7 +55,7 @@ _PARAMETERS: Final = {
     "Connect-Timeout-Ms": ({"type": "integer", "minimum": 1}, "How long the client waits for the response."),
     "Connect-Protocol-Version": (
         {"type": "integer", "enum": [1]},
-        "Says that keys and values are in base64. Without it or `format=base64`, they must end with `=`.",
+        "Says that keys and values are in base64. Without it or `format=base64`, one that could be a word is refused.",
     ),
     "client-id": (_TEXT, "The client id, for quotas and the audit log."),
 }

@@ -141,3 +141,5 @@ async def test_a_word_that_is_base64_by_chance_needs_a_request_that_means_base64
     assert (await api.post("ReadRecords", {"topic": "t", "filter": {"key": "bill"}})).status == 400
     padded = {"topic": "t", "records": [{"key": "", "value": "YQ==\n"}]}
     assert (await api.ok("Publish", padded))["offsets"] == ["6"]
+    text = {"topic": "t", "records": [{"value": "eyJpZCI6IDd9"}]}  # {"id": 7}, which needs no padding
+    assert (await api.ok("Publish", text))["offsets"] == ["7"]
