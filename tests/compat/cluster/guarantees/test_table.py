@@ -136,14 +136,14 @@ async def reset(stage):
     await stage.admin.set_group_offsets(stage.topic, {stage.first: 3})
     await stage.admin.delete_records({stage.first: 5})
     first = await stage.reader(reset="latest")
-    warning = f"partition 0 of topic {stage.topic} has no offset 3: %s skips to offset 10"
+    warning = f"partition 0 of topic {stage.topic} has no offset 3: %s skips to offset 5"
     await until(lambda: warning % f"group {stage.topic}" in stage.cluster.log_tails(100_000))
     await stage.write(b"a")
     await first.until_read(b"a")
     assert (warning % "the consumer" in stage.caplog.messages) == isinstance(first, PythonReader)
     await first.crash()
     await stage.write(b"b")
-    assert await (await stage.reader(reset="latest")).until_read(b"b") == [b"a", b"b"]
+    assert await (await stage.reader(reset="latest")).until_read(b"b") == [*[b"old"] * 5, b"a", b"b"]
 
 
 @row("Rebalance")

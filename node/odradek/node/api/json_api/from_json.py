@@ -85,7 +85,7 @@ def _by_name(descriptor: Any) -> dict[str, JsonField]:
 
 
 def _may_be_word(end: bytearray, decoded_start: bytearray) -> bool:
-    """Whether base64 could be plain text by chance. No word has padding, or decodes to six characters of text."""
+    """Whether base64 could be plain text by chance. No word has padding, and hardly any decodes to text."""
     return bool(end) and not end.endswith(b"=") and not re.fullmatch(rb"[\t\n\r -~]{6,}", decoded_start)
 
 
