@@ -260,6 +260,8 @@ async def test_each_grpc_row_holds_where_other_nodes_own_the_topic_and_the_key(e
                 user = await cluster.user(*needs, *([f"!{missing}"] if missing else []))
                 answer = str(await grpc.call(node, user, name, fields))
                 assert (grpc.DENIED in answer) == bool(missing), (name, missing, answer)
+            if name == "DeleteQueue":
+                await grpc.call(node, {}, "CreateQueue", grpc.Q)
 
 
 @pytest.mark.ci

@@ -85,8 +85,12 @@ def month_deleted_logs_kept_by_a_cycle_through_the_listener(patch):
 
 
 def _move_expiry_of_offsets(patch, by_ms):
-    due_ms = OffsetCleanup._due_ms
-    patch.setattr(OffsetCleanup, "_due_ms", lambda *args: (at_ms := due_ms(*args)) and at_ms + by_ms)
+    step = OffsetCleanup.step
+
+    def step_at_another_time(cleanup, now, out):
+        step(cleanup, now._replace(wall_ms=now.wall_ms - by_ms), out)
+
+    patch.setattr(OffsetCleanup, "step", step_at_another_time)
 
 
 def month_offsets_expire_a_day_early(patch):

@@ -299,10 +299,10 @@ def test_damage_stops_one_topic_until_the_file_is_mended(sites):
     put(sites.source, "harmed", b"damaged")
     put(sites.source, "other", b"b")
     damaged = sites.save()
-    flip_byte(sites, damaged, "harmed", 1)
     for name in "harmed", "other":
         put(sites.source, name, b"c")
     sites.save()
+    flip_byte(sites, damaged, "harmed", 1)
 
     assert "is behind in harmed" in sites.follow(exits.FAILED).err
     assert (end_of(sites, "harmed"), end_of(sites, "other")) == (1, 3)
@@ -322,11 +322,12 @@ def test_a_promotion_lists_the_damage_and_commits_no_transaction_whose_marker_is
     send(by, "t", b"aborted")
     sites.save_and_follow()
     by.abort_transaction(10)
-    flip_byte(sites, sites.save(), "t", 1)
+    with_marker = sites.save()
     by.begin_transaction()
     send(by, "t", b"committed")
     by.commit_transaction(10)
     sites.save()
+    flip_byte(sites, with_marker, "t", 1)
     for more in "--dry-run", "":
         refused = sites.promote(more, exits.FAILED)
         assert options_in(refused) == ["--skip-damaged"] and "t/0: lost offset 1" in refused.err
