@@ -99,7 +99,10 @@ class Messages:
             self._verdict.count("AMQP redeliveries")
         receipt = Receipt(message, connected_s, self._now_s(), delivery.is_redelivered)
         self._check_flag(queue, receipt)
-        message.receipts.setdefault(queue, []).append(receipt)
+        receipts = message.receipts.setdefault(queue, [])
+        # A first delivery that a redelivery on another connection has overtaken is not the latest one.
+        is_overtaken = not receipt.is_redelivered and all(one.is_redelivered for one in receipts)
+        receipts.insert(0 if is_overtaken else len(receipts), receipt)
         self._receipts[queue].append(receipt)
         self.ready.pop((queue, message), None)
         return message
