@@ -377,7 +377,6 @@ class Segment:
         self._times = None
         self._hints = {}
         self._tail.clear()
-        self.trusted.forget()
 
     # writing
 

@@ -5,7 +5,7 @@ their bytes have been in the page cache ever since they were verified, or since 
 A follower does not count as one, or a replicated log would be trusted before any client has read it.
 
 The kernel does not say when it drops a page. A segment therefore forgets what it trusts when a read misses the page
-cache, when it is unloaded, and at each check of retention. A response that has begun is not verified afterwards.
+cache, and at each check of retention. A response that has begun is not verified afterwards.
 """
 
 from __future__ import annotations

@@ -126,6 +126,7 @@ def test_bytes_are_verified_once_and_not_at_all_for_a_reader_at_the_end(verified
     assert sum(verified) == COUNT * SIZE
     _fill(storage, log)
     read_from(COUNT)
+    log.local.active.unload()
     read_from(0)
     assert sum(verified) == COUNT * SIZE
 
