@@ -77,13 +77,14 @@ class BatchOrder:
                     self.empty.append(at)
                 offset = base + delta + 1
                 epoch = own_epoch
-                start = at + OFFSET_OF_ATTRIBUTES
-                at += length + LOG_OVERHEAD
+                stop = at + length + LOG_OVERHEAD
                 if verifies:
-                    if at > size:
+                    if stop > size:
+                        start = at + OFFSET_OF_ATTRIBUTES
                         self._cut = _CutBatch(crc, crc32c(data[start:size]), max(start - size, 0))
-                    elif crc32c(data[start:at]) != crc:
+                    elif crc32c(data[at + OFFSET_OF_ATTRIBUTES : stop]) != crc:
                         return False
+                at = stop
             self._at = at - size
             self._offset = offset
             self._epoch = epoch
