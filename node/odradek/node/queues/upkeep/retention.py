@@ -358,6 +358,9 @@ class RetentionUpkeep:
         partition = visit.led.partition
         if not visit.led.is_of(partition) or partition.log.config != visit.config:
             return
+        if not self._ports.lease.is_held():  # the next check of retention may be far away
+            self._repeat(visit)
+            return
         counts = []
         for name, loaded in readers[partition.topic_id].items():
             if name not in visit.counted or partition.index not in loaded:
