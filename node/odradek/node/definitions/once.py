@@ -71,7 +71,7 @@ async def note_loaded(node: Node, report: Report) -> None:
 
 
 async def store_notes(node: Node, notes: Mapping[str, str]) -> None:
-    """Raises RequestError."""
+    """Store notes in the cluster's metadata, some at a time. Raises RequestError."""
     names = list(notes)
     for first in range(0, len(names), _NOTES_AT_ONCE):
         await node.data_format.require_level(SCHEMAS_LEVEL)

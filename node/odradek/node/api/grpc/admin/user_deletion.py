@@ -29,7 +29,7 @@ _SHARED_NAMES: Final = ("*", "ANONYMOUS")
 
 
 async def delete_user(call: GrpcCall, name: str) -> None:
-    """Raises StatusError."""
+    """Delete a user's passwords, ACLs and quotas. Raises StatusError."""
     node, principal = call.node, f"User:{name}"
     if denial := node.access.refusal(
         call.context, "AlterUserScramCredentials", Operation.ALTER, Resource.CLUSTER
