@@ -6,7 +6,13 @@ import re
 import pytest
 from tests.promises.under_load.loads import CeleryTasks, FifoMessages, NativeJobs, SqsMessages, Transactions
 from tests.support.processes.clusters import Cluster, OdradekFromFile
-from tests.support.processes.earlier_code import RELEASE_0_4_0, RELEASE_0_5_0, EarlierNode, unpack_commit
+from tests.support.processes.earlier_code import (
+    RELEASE_0_4_0,
+    RELEASE_0_5_0,
+    RELEASE_0_6_0,
+    EarlierNode,
+    unpack_commit,
+)
 from tests.support.processes.programs import PATIENCE_S
 from tests.support.processes.servers import HOST, free_port
 from tests.support.waiting import wait_until
@@ -14,13 +20,18 @@ from tests.support.waiting import wait_until
 from odradek.client import sync
 from odradek.common.version import VERSION
 from odradek.node.cli import main
+from odradek.node.metadata import data_levels
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 NODES = (1, 2, 3)
 #: All timeouts have their defaults, so that a busy machine causes no failover.
 PROPERTIES = {"default.replication.factor": "3", "min.insync.replicas": "2"}
 #: The commit of each release, and its listeners besides Kafka's.
-RELEASES = {"0.4.0": (RELEASE_0_4_0, ("grpc", "amqp")), "0.5.0": (RELEASE_0_5_0, ("grpc", "amqp", "aws"))}
+RELEASES = {
+    "0.4.0": (RELEASE_0_4_0, ("grpc", "amqp")),
+    "0.5.0": (RELEASE_0_5_0, ("grpc", "amqp", "aws")),
+    "0.6.0": (RELEASE_0_6_0, ("grpc", "amqp", "aws")),
+}
 
 
 @pytest.fixture
@@ -116,7 +127,7 @@ def test_transactions_and_the_workers_of_queues_lose_nothing_in_a_rolling_upgrad
             restart(cluster, node, OdradekFromFile(), applications)
         assert releases(admin) == [VERSION] * len(NODES)
 
-        assert not has_newest_levels(admin)
+        assert has_newest_levels(admin) == (data_levels.RELEASES[release].level == data_levels.HIGHEST_LEVEL)
         with holding(queues):
             assert main(["cluster", "features", "upgrade", "-s", servers]) == 0
             wait_until(lambda: has_newest_levels(admin), PATIENCE_S)
