@@ -76,7 +76,7 @@ def test_a_node_goes_on_alone_and_those_that_it_gave_up_come_back(tmp_path: Path
         first = cluster.nodes[1]
         all_voters = first.properties[VOTERS]
         cluster.start()
-        cluster.create_topic("kept")
+        cluster.create_topic("kept", 1, 3, {"min.insync.replicas": "1"})
         cluster.await_in_sync({"kept": 1}, 3)
         assert confluent.send(first, "kept", [b"of three"]) == [0]
         first.configure({VOTERS: all_voters.partition(",")[0]})
