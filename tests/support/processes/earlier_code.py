@@ -11,7 +11,7 @@ from tests.support.processes.clusters import OdradekFromFile
 
 RELEASE_0_4_0 = "7fc65c85"
 RELEASE_0_5_0 = "5a4aa40"
-RELEASE_0_6_0 = "4b1ff54"
+RELEASE_0_6_0 = "317a38a"
 
 
 def unpack_commit(commit, folder):
