@@ -473,9 +473,25 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, topic: events}
             exp_annotations:
-              summary: "Offsets of events that tiered storage has lost: 500."
+              summary: "Offsets of events that tiered storage cannot read: 500."
               runbook_url: docs/operate/alerts.md#odradektieredrecordslost
       - {alertname: OdradekTieredRecordsLost, eval_time: 5m, exp_alerts: []}
+
+  - name: reads from the store fail for minutes, or only once
+    interval: 1m
+    input_series:
+      - {series: 'odradek_tier_failed_reads_total{instance="a"}', values: 0+20x7 140x5}
+      - {series: 'odradek_tier_failed_reads_total{instance="b"}', values: 0 3x12}
+    alert_rule_test:
+      - {alertname: OdradekStoreReadsFail, eval_time: 5m, exp_alerts: []}
+      - alertname: OdradekStoreReadsFail
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: Reads of a from tiered storage keep failing.
+              runbook_url: docs/operate/alerts.md#odradekstorereadsfail
+      - {alertname: OdradekStoreReadsFail, eval_time: 12m, exp_alerts: []}
 
   - name: a backup is overdue, also while another node takes over the cluster's series
     interval: 1m

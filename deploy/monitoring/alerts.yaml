@@ -300,8 +300,17 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Offsets of {{ $labels.topic }} that tiered storage has lost: {{ $value }}."
+          summary: "Offsets of {{ $labels.topic }} that tiered storage cannot read: {{ $value }}."
           runbook_url: docs/operate/alerts.md#odradektieredrecordslost
+
+      - alert: OdradekStoreReadsFail
+        expr: increase(odradek_tier_failed_reads_total[3m]) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Reads of {{ $labels.instance }} from tiered storage keep failing.
+          runbook_url: docs/operate/alerts.md#odradekstorereadsfail
 
   # The nodes judge what is overdue, from the interval that each command has noted.
   - name: odradek-backups

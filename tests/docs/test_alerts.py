@@ -110,6 +110,9 @@ CONDITIONS = {
     "OdradekTieredRecordsLost": tuple(
         Facts(tiers=(PartitionTiers("t", 0, unreadable=lost),)) for lost in ((UnreadableRange(0, 5),), ())
     ),
+    "OdradekStoreReadsFail": tuple(
+        Facts(storage=(StorageFact(1, {}, (), read_error=error),)) for error in ("it has not answered", "")
+    ),
     "OdradekBackupOverdue": tuple(
         progress(Task.BACKUP, interval_ms=30_000, reached_ms=NOW_MS - ms) for ms in (90_001, 90_000)
     ),

@@ -1,5 +1,6 @@
 """What an operator sees of tiered storage: sizes, waiting uploads and lost objects, in the API, doctor and metrics."""
 
+import asyncio
 from contextlib import contextmanager
 from unittest.mock import patch
 
@@ -11,11 +12,13 @@ from tests.sim.tiers.staged import DELETE_DELAY_S, EARLIEST_LOCAL, TieredStage
 from odradek.client import TopicPartition
 from odradek.client.doctor.placement import all_of
 from odradek.client.tiers import UnreadableRange
+from odradek.common.object_store.store import ArchivedFileError, StoreUnavailableError
 from odradek.common.slices import finish
 from odradek.node.metadata.remote_objects import NO_OBJECTS, RemoteObject
 from odradek.node.metadata.tiers import TierImage
 from odradek.node.tiers import lost_objects
 from odradek.node.tiers.status import find_gaps
+from odradek.proto import unreadable
 
 MINUTE_MS = 60_000
 
@@ -48,7 +51,7 @@ def filled(brokers=1, replicas=(1,), **configs):
 
 
 def listings_each_second():
-    return patch.object(lost_objects, "_LISTING_INTERVAL_MS", 1000)
+    return patch.object(lost_objects, "_SEARCH_INTERVAL_S", 1)
 
 
 def test_the_size_of_each_tier():
@@ -201,6 +204,81 @@ def test_a_corrupt_block_shows_once_a_consumer_has_met_it():
         stage.wait(3)
         (lost,) = stage.tiers().unreadable
         assert (lost.start_offset, lost.end_offset, lost.object_name) == (5, 10, name)
+
+
+@contextmanager
+def refusing(stage, names, error):
+    """Reads of these objects raise the error, or with None get no answer."""
+    read_part = stage.bucket.read_part
+
+    async def read(name, position, size):
+        while name in names and not error and stage.bucket.read_part is read:  # noqa: ASYNC110 (virtual time)
+            await asyncio.sleep(0.5)
+        if name in names and error:
+            raise error("a secret of the store")
+        return await read_part(name, position, size)
+
+    with patch.object(stage.bucket, "read_part", read):
+        yield
+
+
+@pytest.mark.parametrize(
+    ("error", "reason", "advice"),
+    [
+        (ArchivedFileError, unreadable.ARCHIVED, "restore-object"),
+        pytest.param(PermissionError, unreadable.DENIED, "encryption key", marks=pytest.mark.ci),
+        pytest.param(StoreUnavailableError, unreadable.FAILING, "store's disks", marks=pytest.mark.ci),
+        pytest.param(None, unreadable.FAILING, "store's disks", marks=pytest.mark.ci),
+    ],
+)
+def test_an_object_that_the_store_keeps_back_stays_known_until_it_is_read(error, reason, advice):
+    with filled(brokers=2) as stage:
+        name = stage.objects("t")[1]
+        with refusing(stage, [name], error):
+            assert not stage.fetch("t", 5, max_wait_ms=500).offsets
+            stage.wait(1 if error else 16)
+            assert stage.tiers().unreadable == (UnreadableRange(5, 10, name, reason),)
+            (finding,) = stage.about_tiers()
+            assert advice in finding.advice and "secret" not in finding.problem
+            assert stage.read_from("t", 10, max_wait_ms=500) == list(range(10, 23))
+            assert stage.about_tiers() == [finding]
+            assert stage.metric("odradek_tier_failed_reads_total") > 0
+        stage.wait(2)
+        assert not stage.about_tiers()
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("error", [ArchivedFileError, PermissionError])
+def test_a_new_leader_finds_unreadable_objects_without_a_consumer(error):
+    with filled(brokers=2, replicas=(1, 2)) as stage, refusing(stage, stage.objects("t")[2:3], error):
+        stage.wait(3)
+        assert stage.tiers().unreadable == ()
+        stage.reassign("t", 2, 1)
+        stage.wait(3)
+        (lost,) = stage.tiers().unreadable
+        stage.restart()
+        stage.wait(5)
+        assert stage.tiers().unreadable == (lost,) and lost.start_offset == 10
+
+
+@pytest.mark.ci
+def test_a_search_of_many_objects_finds_the_oldest_that_are_archived():
+    with filled() as stage, refusing(stage, stage.objects("t")[:2], ArchivedFileError):
+        with patch.object(lost_objects, "_SAMPLES", 1):
+            stage.restart()
+            stage.wait(3)
+        (lost,) = stage.tiers().unreadable
+        assert (lost.start_offset, lost.end_offset) == (0, 10)
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("trouble", [{"is_away": True}, {"hanging": ""}, {"delay_s": 12}])
+def test_a_trouble_of_the_whole_store_names_no_object(trouble):
+    with filled() as stage, patch.multiple(stage.bucket, **trouble):
+        stage.fetch("t", 5, max_wait_ms=500)
+        stage.wait(40)
+        assert stage.tiers().unreadable == ()
+        assert stage.metric("odradek_tier_failed_reads_total") > 0
 
 
 @pytest.mark.parametrize(

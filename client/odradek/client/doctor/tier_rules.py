@@ -10,6 +10,7 @@ from odradek.client.doctor.facts import DoctorFinding, Facts, command_for
 from odradek.client.text.quantities import format_duration_ms, format_size
 from odradek.client.text.wording import counted, few, printable
 from odradek.client.tiers import PartitionTiers, UnreadableRange
+from odradek.proto import unreadable
 
 #: The age of a closed segment from which its wait for the upload is reported.
 LONG_WAIT_MS: Final = 15 * 60_000
@@ -17,6 +18,22 @@ _RANGES_MAX: Final = 3
 _MANY_OBJECTS: Final = 10_000
 _SMALL_OBJECT_BYTES: Final = 512 * 1024
 _MANUAL: Final = "docs/operate/tiered-storage.md"
+_PUT_BACK: Final = "Put the objects back if the store has earlier versions."
+#: The advice for objects that still have their records.
+_REMEDIES: Final = {
+    unreadable.ARCHIVED: (
+        "Restore the archived objects, as with `aws s3api restore-object`, and copy each onto itself in a storage"
+        " class that can be read. Remove the rule of the bucket that archives them."
+    ),
+    unreadable.DENIED: (
+        "Check the bucket's policy, and that the nodes may use the objects' encryption key. The log of the"
+        " partition's leader has the store's error."
+    ),
+    unreadable.FAILING: (
+        "Check the store's disks and its log, since it answers other requests. The log of the partition's leader"
+        " has the store's error, if there was one."
+    ),
+}
 
 
 def tier_findings(facts: Facts) -> Iterator[DoctorFinding | None]:
@@ -60,16 +77,20 @@ def _unreadable(tiers: PartitionTiers) -> DoctorFinding:
     end = tiers.unreadable[-1].end_offset
     trim = command_for(f"topic trim-prefix -p {tiers.partition} -o {end}", tiers.topic, "TOPIC")
     restore = f"`odradek backup restore LOCATION --topic={tiers.topic} --as NEW_TOPIC`"
+    remedies = dict.fromkeys(_REMEDIES.get(one.reason, _PUT_BACK) for one in tiers.unreadable)
+    is_lost = _PUT_BACK in remedies
     advice = (
-        f"Put the objects back if the store has earlier versions, or get the records from a backup: {restore}."
+        f"{' '.join(remedies)} Otherwise get the records from a backup: {restore}."
         f" To give up all records before offset {end}, also the readable ones: {trim}."
         f" See {_MANUAL}#if-an-object-is-lost."
     )
     if tiers.local_start_offset is not None and tiers.local_start_offset <= tiers.unreadable[0].start_offset:
-        problem = f"The store has lost records of {name} that are still on its disks: {ranges}."
+        verb = "has lost" if is_lost else "does not return"
+        problem = f"The store {verb} records of {name} that are still on its disks: {ranges}."
         advice = f"Raise the local retention, so that they stay there, and make a backup. {advice}"
     else:
-        problem = f"Consumers of {name} stop at records that are lost: {ranges}."
+        state = "are lost" if is_lost else "cannot be read"
+        problem = f"Consumers of {name} stop at records that {state}: {ranges}."
     return DoctorFinding("critical", "tiers", name, problem, advice, "OdradekTieredRecordsLost")
 
 
@@ -136,6 +157,7 @@ def _store_errors(facts: Facts) -> Iterator[DoctorFinding]:
                 f"Node {node.node_id} cannot read from the store: {printable(node.read_error).rstrip('.')}.",
                 "Check the node's keys, and its network to the store. Meanwhile it reads through other nodes. If they"
                 " cannot reach the store either, consumers of old records wait.",
+                "OdradekStoreReadsFail",
             )  # fmt: skip
         if node.deletion_error:
             yield DoctorFinding(

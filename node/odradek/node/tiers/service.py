@@ -57,7 +57,7 @@ class TierService:
         self.uploads = Uploads(ports, self._rows)
         self.stale_leaders = StaleLeaders(ports)
         self.deletion = ObjectDeletion(ports, self._rows)
-        self._lost = LostObjects(ports, self.cache)
+        self._lost = LostObjects(ports, self.reader, self.cache)
         self._due: OrderedDict[tuple[str, int], None] = OrderedDict()
         self._has_due = asyncio.Event()
         self._tasks: dict[asyncio.Task[None], None] = {}
@@ -187,7 +187,7 @@ class TierService:
     def _on_check(self, now_ms: int) -> int:
         self._check_all()
         if self._ports.image().remote_storage_url:
-            self._lost.check(now_ms)
+            self._lost.check()
         return now_ms + self._ports.config.log_retention_check_interval_ms
 
     def _check_all(self) -> None:
@@ -241,6 +241,7 @@ class TierService:
     async def _visit(self, partition: LocalPartition) -> None:
         """Apply the retention of both tiers, then the local one, and upload what is left."""
         leader_epoch = partition.replica.leader_epoch
+        self._lost.consider((partition.topic_id, partition.index), leader_epoch)
         expired = await slices.run(self._compute(partition, expired_end))
         await self._trim(partition, leader_epoch, expired)
         freed = await slices.run(self._compute(partition, freed_end))

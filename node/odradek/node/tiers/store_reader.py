@@ -8,8 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import Final
+from collections.abc import Callable
+from pathlib import Path
+from typing import Final, NamedTuple
 
+from odradek.common.object_store.store import ArchivedFileError
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.metadata.remote_objects import RemoteObject
 from odradek.node.metadata.tiers import NO_TIER, TierKey
@@ -24,9 +27,25 @@ log = logging.getLogger(__name__)
 _PATIENCE_S: Final = 5.0
 """For so long the store may be silent before another broker is asked too, unless it has failed lately."""
 _OTHER_TIMEOUT_S: Final = 15.0
-_OWN_TIMEOUT_S: Final = 120.0
+_BUCKET_TIMEOUT_S: Final = 120.0
+"""A bucket repeats a silent request by itself. This leaves time for that, and for a slow link."""
+_FOLDER_TIMEOUT_S: Final = 50.0
+_ONE_BYTE_TIMEOUT_S: Final = 10.0
+_ABSENT: Final = "probes/absent"
 _PROBLEM_MS: Final = 300_000
 """For so long a failed read is remembered, unless another succeeds."""
+
+
+class ObjectRange(NamedTuple):
+    """Names some bytes of an object."""
+
+    key: TierKey
+    remote: RemoteObject
+    position: int
+    size: int
+
+    def covers(self, other: ObjectRange) -> bool:
+        return self.position <= other.position and other.position + other.size <= self.position + self.size
 
 
 class StoreReader:
@@ -39,6 +58,14 @@ class StoreReader:
         self._warnings = RateLimitedLog(log)
         self._last_failure: tuple[int, str] | None = None
         """When and why this broker's latest read has failed, if it has."""
+        is_folder = Path(ports.config.remote_storage_url).is_absolute()
+        self._timeout_s = _FOLDER_TIMEOUT_S if is_folder else _BUCKET_TIMEOUT_S
+        self.failed_reads = 0
+        self.on_read: Callable[[ObjectRange], None] = lambda _: None
+        self.on_doubt: Callable[[ObjectRange, OSError], None] = lambda *_: None
+        """Hears of bytes that no broker can read, or not in time, unless their object is missing."""
+        self.is_unreadable: Callable[[ObjectRange], bool] = lambda _: False
+        """Whether the object is known to be at fault, so that its failures say nothing of the store."""
 
     @property
     def problem(self) -> str:
@@ -50,23 +77,68 @@ class StoreReader:
 
     async def read(self, key: TierKey, remote: RemoteObject, position: int, size: int) -> bytes:
         """Return a range of an object. Raises the OSError of this broker's own request if no other has the bytes."""
+        wanted = ObjectRange(key, remote, position, size)
+        # A read that is only slow must not be made twice.
+        doubt = asyncio.get_running_loop().call_later(
+            _PATIENCE_S, self.on_doubt, wanted._replace(size=1), TimeoutError()
+        )
+        try:
+            data = await self._read_anywhere(wanted)
+        except FileNotFoundError:
+            raise
+        except OSError as error:
+            self.on_doubt(wanted, error)
+            raise
+        finally:
+            doubt.cancel()
+        self.on_read(wanted)
+        return data
+
+    async def try_range(self, wanted: ObjectRange) -> None:
+        """Raise OSError if no broker can read a range, or if its first byte does not come soon."""
+        try:
+            async with asyncio.timeout(_ONE_BYTE_TIMEOUT_S) as limit:
+                await self._read_anywhere(wanted._replace(size=1))
+        except TimeoutError:
+            self.failed_reads += limit.expired()
+            raise
+        if wanted.size > 1:
+            await self._read_anywhere(wanted)
+
+    async def require_answer(self) -> None:
+        """Raise OSError unless the store soon answers this broker's request for an object that does not exist."""
+        try:
+            async with asyncio.timeout(_ONE_BYTE_TIMEOUT_S):
+                await self._ports.store.read_part(_ABSENT, 0, 1)
+        except FileNotFoundError:
+            pass
+        except OSError as error:
+            self.failed_reads += 1
+            self._on_failure(str(error) or self._ports.store.waiting_reason or "it has not answered")
+            raise
+
+    def acquit_store(self) -> None:
+        """Forget the latest failure, since it has turned out to be that of one object."""
+        self._last_failure = None
+
+    async def _read_anywhere(self, wanted: ObjectRange) -> bytes:
         request = ReadObjectRequest(
-            topic_id=key[0],
-            partition=key[1],
-            base_offset=remote.base_offset,
-            token=remote.token,
-            position=position,
-            size=size,
+            topic_id=wanted.key[0],
+            partition=wanted.key[1],
+            base_offset=wanted.remote.base_offset,
+            token=wanted.remote.token,
+            position=wanted.position,
+            size=wanted.size,
         )
         patience_s = 0 if self.problem else _PATIENCE_S
-        own = asyncio.create_task(self._read_own(remote.name(*key), position, size))
+        own = asyncio.create_task(self._read_own(wanted))
         try:
             while not own.done():
                 await asyncio.wait([own], timeout=patience_s)
                 if _has_answer(own):
                     break
                 if (data := await self._race(own, request)) is not None:
-                    if patience_s and not own.done():
+                    if patience_s and not own.done() and not self.is_unreadable(wanted):
                         self._on_failure(f"it has not answered within {patience_s:g} s")
                     return data
                 patience_s = _PATIENCE_S
@@ -88,8 +160,8 @@ class StoreReader:
         claim.hold(request.size)
         try:
             async with asyncio.timeout(_OTHER_TIMEOUT_S):
-                data = await self._read_own(remote.name(*key), request.position, request.size)
-        except OSError:
+                data = await self._read_store(ObjectRange(key, remote, request.position, request.size))
+        except OSError:  # the object may be at fault, which its leader finds out
             return ReadObjectResponse(error_code=ErrorCode.KAFKA_STORAGE_ERROR)
         finally:
             claim.release()
@@ -120,14 +192,23 @@ class StoreReader:
             return None
         return bytes(response.data)
 
-    async def _read_own(self, name: str, position: int, size: int) -> bytes:
+    async def _read_own(self, wanted: ObjectRange) -> bytes:
         try:
-            async with asyncio.timeout(_OWN_TIMEOUT_S):
-                data = await self._ports.store.read_part(name, position, size)
-        except FileNotFoundError:
+            return await self._read_store(wanted)
+        except (FileNotFoundError, ArchivedFileError):
             raise
         except OSError as error:
-            self._on_failure(str(error) or "it has not answered")
+            if not self.is_unreadable(wanted):
+                self._on_failure(str(error) or "it has not answered")
+            raise
+
+    async def _read_store(self, wanted: ObjectRange) -> bytes:
+        name = wanted.remote.name(*wanted.key)
+        try:
+            async with asyncio.timeout(self._timeout_s):
+                data = await self._ports.store.read_part(name, wanted.position, wanted.size)
+        except OSError:
+            self.failed_reads += 1
             raise
         self._last_failure = None
         return data
@@ -138,5 +219,5 @@ class StoreReader:
 
 
 def _has_answer(own: asyncio.Task[bytes]) -> bool:
-    """Whether the store has sent the bytes, or has said that the object is missing."""
-    return own.done() and isinstance(own.exception(), FileNotFoundError | None)
+    """Whether the store has sent the bytes, or has said that the object is missing or archived."""
+    return own.done() and isinstance(own.exception(), FileNotFoundError | ArchivedFileError | None)

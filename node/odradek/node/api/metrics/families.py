@@ -67,6 +67,7 @@ def write_node(page: Page, sources: Sources, host: HostSums) -> Iterator[None]:
         yield
     _length_limits(page, host)
     _silent_processes(page, host)
+    _store_reads(page, sources, host)
     yield from _traffic(page, host)
     yield from write_aws(page, sources.node, host)
     yield from write_controller(page, sources.node)
@@ -242,6 +243,12 @@ def _length_limits(page: Page, host: HostSums) -> None:
     host.fill(page.counter("odradek_queues_refused_messages", refused), "queues_refused")
     dropped = "Messages that queues led by this node have given up to stay within their length limits"
     host.fill(page.counter("odradek_queues_dropped_messages", dropped), "queues_dropped")
+
+
+def _store_reads(page: Page, sources: Sources, host: HostSums) -> None:
+    if sources.node.tiers is not None:
+        text = "Reads from the store of tiered storage that have failed, timed out, or returned corrupt data"
+        host.fill(page.counter("odradek_tier_failed_reads", text), "tier_failed_reads")
 
 
 def _silent_processes(page: Page, host: HostSums) -> None:

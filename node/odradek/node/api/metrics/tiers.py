@@ -48,7 +48,7 @@ class _TopicFamilies:
         )
         self._unreadable = page.gauge(
             "odradek_tier_unreadable_offsets",
-            "Offsets of a topic that are in missing or corrupt objects, or in neither tier",
+            "Offsets of a topic that are in objects which cannot be read, or in neither tier",
         )
 
     def write(self, topic: str, partitions: list[TierState]) -> None:

@@ -55,6 +55,7 @@ def read_counters(node: Node) -> Counts:
         "sns_copies": {(outcome,): getattr(sns, outcome) if sns else 0 for outcome in _COPY_OUTCOMES},
         "queues_refused": {(): overflows.refused},
         "queues_dropped": {(): overflows.dropped},
+        "tier_failed_reads": {(): node.tiers.reader.failed_reads if node.tiers else 0},
         "logins": dict(node.authenticator.successes.items()),
         "failed_logins": dict(node.authenticator.failures.items()),
         "failed_handshakes": {(listener,): handshakes[listener] for listener in with_tls},
