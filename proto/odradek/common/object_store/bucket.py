@@ -12,9 +12,10 @@ condition, answer 400 or 501, or answer 412 although it holds. They get a plain 
 
 from __future__ import annotations
 
+import asyncio
 import re
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from copy import copy
 from dataclasses import dataclass
 from functools import partial
@@ -23,19 +24,18 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
 from odradek.common.object_store.s3_failures import S3Cause, S3FailureError
 from odradek.common.object_store.s3_listing import S3Listing
+from odradek.common.object_store.s3_long_upload import first_answer
 from odradek.common.object_store.s3_retries import S3Call, S3Retries
 from odradek.common.object_store.s3_settings import S3Clients
 from odradek.common.object_store.store import ArchivedFileError
 
 if TYPE_CHECKING:
-    from obstore import PutMode
+    from obstore import PutMode, PutResult
 
 T = TypeVar("T")
 
-_UPLOAD_BYTES: Final = 8 * 1024 * 1024
 _SLOW_UPLOAD_BYTES: Final = 512 * 1024
-"""obstore cannot tell a slow upload from silence. So an upload gets its time once more for each `_UPLOAD_BYTES`, and
-once one has run out of time, for each `_SLOW_UPLOAD_BYTES`."""
+"""What an upload sends in the time of one silence, on a slow link that it shares with others and their repetitions."""
 _NO_CHECKSUMS_S: Final = 3600.0
 """For how long uploads have no checksum after the server has refused it."""
 _COMPARED_BYTES: Final = 64 * 1024
@@ -51,7 +51,6 @@ _MARKUP: Final = re.compile(rb"(\xef\xbb\xbf)?\s{,100}<")
 class _ServerTraits:
     """What requests have shown of the server. All views of a bucket share it."""
 
-    upload_bytes: int = _UPLOAD_BYTES
     no_checksums_until_s: float = 0.0
     has_md5_etags: bool = True
     """False with some kinds of encryption, such as SSE-KMS."""
@@ -224,12 +223,19 @@ class Bucket:
         return (True, True, False)
 
     def _put(self, name: str, data: bytes, mode: PutMode, with_checksum: bool, call: S3Call) -> None:
-        if call.timeouts:
-            self._traits.upload_bytes = _SLOW_UPLOAD_BYTES
-        silence_s = call.upload_silence_s(round(len(data) / self._traits.upload_bytes))
-        client = self._clients.for_files(silence_s, with_checksum=with_checksum)
-        etag = client.put(name, data, mode=mode, use_multipart=False)["e_tag"]
-        if not _is_md5_of(data, etag):
+        def send(silence_s: float) -> Awaitable[PutResult]:
+            client = self._clients.for_files(silence_s, with_checksum=with_checksum)
+            return client.put_async(name, data, mode=mode, use_multipart=False)
+
+        if extensions := round(len(data) / _SLOW_UPLOAD_BYTES):
+            patient = partial(send, call.upload_silence_s(extensions))
+            brief = partial(send, call.upload_silence_s(0))
+            before_repeat = partial(self._retries.before_repeat, call)
+            result = asyncio.run(first_answer(patient, brief, call.longest_silence_s, before_repeat))
+        else:
+            client = self._clients.for_files(call.silence_s, with_checksum=with_checksum)
+            result = client.put(name, data, mode=mode, use_multipart=False)
+        if not _is_md5_of(data, result["e_tag"]):
             self._confirm_upload(name, data, call)
 
     def _confirm_upload(self, name: str, data: bytes, call: S3Call) -> None:

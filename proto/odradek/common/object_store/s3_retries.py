@@ -24,7 +24,9 @@ T = TypeVar("T")
 RETRY_S: Final = 60.0
 """For how long after its first failure a call is repeated."""
 SILENCE_S: Final = 30.0
-"""After so long without a byte of its response, a request has failed. After two such failures it gets twice as long."""
+"""After so long without a byte of its response, a request has failed. After two such failures it gets longer."""
+_LONGER: Final = 5 / 3
+"""That makes 50 s, so that each silent request is repeated within a minute."""
 PAUSES_S: Final = (0.2, 1.0, 2.0, 5.0)
 _IN_DOUBT: Final = "an earlier attempt may have taken effect"
 
@@ -43,10 +45,14 @@ class S3Call:
 
     @property
     def silence_s(self) -> float:
-        return SILENCE_S if self.timeouts < 2 else 2 * SILENCE_S
+        return SILENCE_S if self.timeouts < 2 else self.longest_silence_s
+
+    @property
+    def longest_silence_s(self) -> float:
+        return _LONGER * SILENCE_S
 
     def upload_silence_s(self, extensions: int) -> float:
-        return self.silence_s + extensions * SILENCE_S
+        return (1 + extensions) * SILENCE_S
 
 
 class S3Retries:
@@ -89,6 +95,20 @@ class S3Retries:
             if not failure.may_pass:
                 raise failure
             self._pause(call, failure)
+
+    def before_repeat(self, call: S3Call) -> None:
+        """Count an upload as failed that still runs, and is about to be sent again. Raises S3FailureError."""
+        call.failures += 1
+        if self._closed.done():
+            raise S3FailureError(S3Cause.UNAVAILABLE, "the command has ended")
+        try:
+            call.check()
+        except Exception as error:  # `repeat` checks once more, and raises that for the caller
+            raise S3FailureError(S3Cause.UNAVAILABLE, str(error)) from None
+        silence = f"no answer after {call.longest_silence_s:g} s"
+        self._tell(
+            f"{self._url}: an upload has {silence}, as the store hangs or the link is slow; sending it again"
+        )
 
     def explain(self, error: Exception) -> S3FailureError:
         failure = explain(error, has_role=self._clients.has_role, had_credentials=self._had_credentials)

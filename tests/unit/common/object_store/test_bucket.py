@@ -76,6 +76,41 @@ def test_a_slow_upload_gets_more_time(s3, monkeypatch, size, delay_s):
     open_store(LOCATION).write("a", bytes(size))
 
 
+@pytest.mark.ci
+def test_a_large_upload_is_repeated_beside_its_first_attempt_which_then_ends(s3, monkeypatch):
+    def hang_twice(request):
+        attempts.append(request)
+        if len(attempts) % 3 == 1:
+            request.rfile.read(1)
+            closed.release()
+            return "drop"
+        return "hang" if len(attempts) % 3 == 2 else None
+
+    monkeypatch.setattr(s3_retries, "SILENCE_S", 0.2)
+    monkeypatch.setattr(s3_retries.S3Call, "upload_silence_s", lambda _, extensions: 600)
+    attempts, notes, closed = [], [], threading.Semaphore(0)
+    s3.fault = hang_twice
+    store = open_store(LOCATION, notes.append)
+    for name in "ab":
+        store.write(name, bytes(1 << 20))
+        assert closed.acquire(timeout=30)
+    assert s3.files.keys() == {"a", "b"} and "sending it again" in notes[0]
+
+
+@pytest.mark.ci
+def test_a_large_upload_is_not_repeated_after_its_check_has_failed(s3, monkeypatch):
+    def check():
+        checks.append(1)
+        if len(checks) > 1:
+            raise OSError(errno.EBUSY, "the lock is lost")
+
+    monkeypatch.setattr(s3_retries, "SILENCE_S", 0.2)
+    checks, s3.fault = [], lambda _: "hang"
+    with pytest.raises(StoreUnavailableError, match=r"the lock is lost.*may have taken effect"):
+        open_store(LOCATION).checked(check).write("a", bytes(8 << 20))
+    assert len(s3.requests) <= 1
+
+
 def test_an_upload_has_a_checksum_unless_that_is_turned_off(s3, monkeypatch):
     sent = []
     s3.fault = lambda one: sent.append(one.headers["x-amz-checksum-sha256"])
