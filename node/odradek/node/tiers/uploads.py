@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 from odradek.common import slices
@@ -32,8 +33,9 @@ log = logging.getLogger(__name__)
 _WORKERS: Final = 4
 _MEMORY_SHARE: Final = 4
 """The objects of all workers take at most a quarter of the memory limit."""
-_WRITE_TIMEOUT_S: Final = 1200.0
-"""A bucket has shorter timeouts of its own. This one is for a folder on a file system that hangs."""
+_FOLDER_TIMEOUT_S: Final = 1200.0
+"""It is long, as a write that is given up keeps its thread and its memory, and a network file system repeats its own
+requests. A bucket repeats and ends its uploads by itself."""
 _FIRST_PAUSE_S: Final = 0.05
 _PAUSE_S_MAX: Final = 10.0
 
@@ -184,8 +186,9 @@ class Uploads:
         return True
 
     async def _write(self, name: str, data: bytearray) -> None:
+        is_folder = Path(self._ports.config.remote_storage_url).is_absolute()
         try:
-            async with asyncio.timeout(_WRITE_TIMEOUT_S):
+            async with asyncio.timeout(_FOLDER_TIMEOUT_S if is_folder else None):
                 await self._ports.store.write(name, data)
         except OSError as error:
             self.store_problem = _describe(error)
