@@ -2,6 +2,8 @@
 
 import asyncio
 
+from odradek.node.tiers.marked_store import MARKS
+
 LATENCY_S = 0.01
 
 
@@ -12,16 +14,20 @@ class SimulatedBucket:
 
     def __init__(self):
         self.objects = {}
+        self.marks = {}
+
+    def _files_like(self, name):
+        return self.marks if name.startswith(MARKS) else self.objects
 
     async def read_part(self, name, position, size):
         await asyncio.sleep(LATENCY_S)
-        if name not in self.objects:
+        if name not in self._files_like(name):
             raise FileNotFoundError(name)
-        return self.objects[name][position : position + size]
+        return self._files_like(name)[name][position : position + size]
 
     async def write(self, name, data):
         await asyncio.sleep(LATENCY_S)
-        self.objects[name] = bytes(data)
+        self._files_like(name)[name] = bytes(data)
 
     async def delete(self, name):
         await asyncio.sleep(LATENCY_S)

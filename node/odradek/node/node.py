@@ -387,6 +387,7 @@ class Node:
             router=self.router,
             image=self._image,
             memory=self.memory,
+            random=self.random,
             wall_ms=self.wall_ms,
             new_timer=self._new_timer,
             apply_role=self.replication.assignments.apply_again,
@@ -629,7 +630,7 @@ class Node:
     async def _probe_store(self) -> StoreProbe:
         from odradek.node.tiers.probe import probe_brokers
 
-        return await probe_brokers(self.router, self.image, random_uuid(self.random.randbytes))
+        return await probe_brokers(self.router, self.image, self.random)
 
     def _send_markers(self, transactional_id: str, transaction: TxnMetadata) -> None:
         self.markers.send(transactional_id, transaction)

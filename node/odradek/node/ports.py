@@ -74,8 +74,9 @@ class RaftTransportFactory(Protocol):
 class RemoteStore(Protocol):
     """The object store of tiered storage. Its calls raise the OSErrors of `common/object_store/store`, or hang."""
 
-    waiting_reason: str
-    """Why a request was last repeated, for the message of a timeout; or empty."""
+    @property
+    def waiting_reason(self) -> str:
+        """Why a request was last repeated, for the message of a timeout; or empty."""
 
     async def read_part(self, name: str, position: int, size: int) -> bytes: ...
     async def write(self, name: str, data: bytes | bytearray) -> None:

@@ -16,3 +16,5 @@ class TierChange(IntEnum):
     """All objects are dropped, because the topic is deleted or has no tiers any more. No request asks for this."""
     FORGET = 4
     """The objects that were dropped earliest are deleted from the store, up to the offset."""
+    MARK = 5
+    """The store has a mark with the topic's id. Any broker may say so, and the log gets a `RemoteStorageRecord`."""

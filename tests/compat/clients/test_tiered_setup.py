@@ -5,6 +5,7 @@ import sys
 
 import pytest
 from tests.support.fake_s3 import refusal, s3  # noqa: F401
+from tests.support.waiting import wait_until
 
 from odradek.client import OdradekError
 from odradek.client.descriptions import ConfigResource
@@ -47,6 +48,46 @@ def test_a_wrong_url_is_refused_without_its_secret(url, cause):
 def test_a_folder_is_absolute_whatever_its_name(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     assert NodeConfig({URL: "data/a:b@c/"}).remote_storage_url == str(tmp_path / "data/a:b@c")
+
+
+@pytest.mark.ci
+def test_a_folder_inside_the_data_directory_is_refused_unless_it_is_in_use(tmp_path, caplog):
+    data = tmp_path / "data"
+    store = data / "cold-1"
+    settings = {URL: str(store)}
+    with (
+        pytest.raises(ValueError, match="inside the data directory"),
+        BrokerThread(settings=settings, data=data),
+    ):
+        pass
+
+    outside = tmp_path / "outside"
+    outside.mkdir()
+    store.symlink_to(outside)
+    with BrokerThread(settings=settings, data=data) as broker:
+        broker.create_topic("events", configs=TIERED)
+    store.unlink()
+    outside.rename(store)
+    caplog.clear()
+    with BrokerThread(settings=settings, data=data):
+        assert "move the folder, and leave a symbolic link" in caplog.text
+    assert "Remove their folders" not in caplog.text
+
+
+@pytest.mark.ci
+def test_an_empty_mount_point_gets_nothing(tmp_path, caplog):
+    store = tmp_path / "store"
+    with BrokerThread(settings={URL: str(store)}, grpc=True) as broker, broker.producer() as producer:
+        broker.create_topic("events", 1, configs=TIERED | {"internal.segment.bytes": 200})
+        wait_until(lambda: broker.broker._server._node.image.store_mark, 30, "the mark")
+        away = store.rename(tmp_path / "away")
+        store.mkdir()
+        for _ in range(2):
+            producer.publish("events", bytes(100))
+        wait_until(lambda: "its volume is not mounted" in caplog.text, 30, "the warning")
+        store.rmdir()
+        away.rename(store)
+        wait_until(lambda: list(store.glob("*/0/*")), 30, "the upload")
 
 
 @pytest.mark.ci

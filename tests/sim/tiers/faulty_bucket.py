@@ -1,4 +1,4 @@
-"""A store that is slow, fails or hangs, for one node or for all.
+"""A store that is slow, fails, hangs or is replaced by another, for one node or for all.
 
 The scheduler carries a request out, not the caller's loop. So a write or a deletion can complete after its caller has
 got an error, has given up or has died.
@@ -19,6 +19,8 @@ from tests.sim.cluster import Node
 from tests.sim.loop import HostLoop, Scheduler
 from tests.sim.verdict import Verdict
 
+from odradek.node.tiers.marked_store import MARKS
+
 _QUICK_US: Final = (500, 10_000)
 _SLOW_US: Final = (50_000, 1_500_000)
 _LATE_US: Final = (0, 4_000_000)
@@ -28,6 +30,8 @@ class Symptom(Enum):
     SLOW = auto()
     FAILING = auto()
     HANGING = auto()
+    ELSEWHERE = auto()
+    """The requests reach another store, which has the mark of another cluster."""
 
 
 @dataclass(eq=False)
@@ -44,7 +48,9 @@ class Trouble:
 @dataclass
 class _Request:
     kind: str
-    effect: Callable[[], bytes | OSError]
+    name: str
+    effect: Callable[[dict[str, bytes]], bytes | OSError]
+    """Carries it out on the files of the store that it reaches."""
     loop: HostLoop
     response: asyncio.Future[bytes]
 
@@ -59,6 +65,7 @@ class FaultyBucket(SimulatedBucket):
         self.deleted: set[str] = set()
         self.on_delete: Callable[[str], None] = lambda name: None
         """Hears of each deletion when a node asks for it."""
+        self._elsewhere = {f"{MARKS}0123456789abcdef": b"of another cluster"}
         self._troubles: list[Trouble] = []
         self._scheduler = scheduler
         self._random = random
@@ -73,39 +80,44 @@ class FaultyBucket(SimulatedBucket):
             go_on()
 
     async def read_part(self, name: str, position: int, size: int) -> bytes:
-        def read() -> bytes | OSError:
-            if name not in self.objects:
+        def read(files: dict[str, bytes]) -> bytes | OSError:
+            if name not in files:
                 return FileNotFoundError(name)
-            return self.objects[name][position : position + size]
+            return files[name][position : position + size]
 
-        return await self._ask("reads", read)
+        return await self._ask("reads", name, read)
 
     async def write(self, name: str, data: bytes) -> None:
         sent = bytes(data)
 
-        def write() -> bytes:
-            self.objects[name] = sent
+        def write(files: dict[str, bytes]) -> bytes:
+            is_stray_mark = files is self._elsewhere and name.startswith(MARKS)
+            self._verdict.check(not is_stray_mark, "T10 no other store gets the mark", name)
+            files[name] = sent
             return b""
 
-        await self._ask("writes", write)
+        await self._ask("writes", name, write)
 
     async def delete(self, name: str) -> None:
-        def delete() -> bytes:
-            self.objects.pop(name, None)
-            self.deleted.add(name)
+        def delete(files: dict[str, bytes]) -> bytes:
+            files.pop(name, None)
+            if files is self.objects:
+                self.deleted.add(name)
             return b""
 
         self.on_delete(name)
-        await self._ask("deletions", delete)
+        await self._ask("deletions", name, delete)
 
-    def _ask(self, kind: str, effect: Callable[[], bytes | OSError]) -> asyncio.Future[bytes]:
+    def _ask(
+        self, kind: str, name: str, effect: Callable[[dict[str, bytes]], bytes | OSError]
+    ) -> asyncio.Future[bytes]:
         loop = asyncio.get_running_loop()
         assert isinstance(loop, HostLoop), loop
-        request = _Request(kind, effect, loop, loop.create_future())
+        request = _Request(kind, name, effect, loop, loop.create_future())
         self._verdict.count(f"bucket {kind}")
         troubles = (one for one in self._troubles if one.node in (None, loop.owner))
         trouble = next((one for one in troubles if self._random.random() < one.share), None)
-        if trouble is None:
+        if trouble is None or trouble.symptom is Symptom.ELSEWHERE:
             self._serve(request, _QUICK_US)
         elif trouble.symptom is Symptom.SLOW:
             self._serve(request, _SLOW_US)
@@ -133,10 +145,17 @@ class FaultyBucket(SimulatedBucket):
             self.pending -= 1
             if request.response.done() or request.loop.is_dead:
                 self._verdict.count(f"bucket {request.kind}, late")
-            then(request.effect())
+            then(request.effect(self._files_for(request)))
 
         self.pending += 1
         self._scheduler.after(self._random.randint(*delay_us), carry_out)
+
+    def _files_for(self, request: _Request) -> dict[str, bytes]:
+        for one in self._troubles:
+            if one.symptom is Symptom.ELSEWHERE and one.node in (None, request.loop.owner):
+                self._verdict.count(f"bucket {request.kind}, elsewhere")
+                return self._elsewhere
+        return self._files_like(request.name)
 
     def _respond(self, request: _Request, delay_us: tuple[int, int], result: bytes | OSError) -> None:
         def deliver() -> None:

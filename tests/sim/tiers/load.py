@@ -89,6 +89,8 @@ class TierLoad:
         await create_topics([*_CLEAN, (PASSING, 0)], client, self._configs)
         replicas = min(2, len(self._world.cluster.brokers))
         await create_topics([(UNCLEAN, 0)], client, self._configs, replicas)
+        while not self._watch.image.store_mark:  # until then, any store that all brokers share is theirs
+            await client.pause(10, 50)
 
     # -- clients
 
@@ -153,6 +155,7 @@ class TierLoad:
         faults = [self._trouble_bucket] * random.randint(0, 6) + [self._strike_leader] * random.randint(0, 2)
         if len(self._world.cluster.brokers) > 1:
             faults += [self._elect_laggard] * random.randint(0, 1) + [self._lose_records] * 2
+        faults += [self._swap_bucket] * random.randint(0, 1)
         for fault in faults:
             nemesis.later(random.randrange(10 * SECOND_US), fault)
         if random.random() < 0.3:
@@ -161,11 +164,19 @@ class TierLoad:
     def _trouble_bucket(self) -> None:
         random = self._random
         node = random.choice([None, self._leader_of(random.choice(_LASTING))])
-        trouble = Trouble(random.choice(list(Symptom)), node, random.choice([0.3, 1.0]))
+        symptom = random.choice([Symptom.SLOW, Symptom.FAILING, Symptom.HANGING])
+        self._begin_for_a_while(Trouble(symptom, node, random.choice([0.3, 1.0])))
+
+    def _swap_bucket(self) -> None:
+        """One node has a wrong endpoint, or the store has started without its volume."""
+        node = self._random.choice([None, self._leader_of(self._random.choice(_LASTING))])
+        self._begin_for_a_while(Trouble(Symptom.ELSEWHERE, node))
+
+    def _begin_for_a_while(self, trouble: Trouble) -> None:
         self._world.verdict.count(f"fault bucket {trouble.symptom.name.lower()}")
         self._bucket.begin(trouble)
         self._world.scheduler.after(
-            random.randint(300_000, 5 * SECOND_US), partial(self._bucket.end, trouble)
+            self._random.randint(300_000, 5 * SECOND_US), partial(self._bucket.end, trouble)
         )
 
     def _take_bucket_away(self) -> None:

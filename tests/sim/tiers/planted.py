@@ -15,6 +15,7 @@ from odradek.node.partition.tier_fit import continues_tier
 from odradek.node.replication.follower.catch_up import CatchUp
 from odradek.node.tiers import retention
 from odradek.node.tiers.deletion import ObjectDeletion
+from odradek.node.tiers.marked_store import MarkedStore
 from odradek.node.tiers.object_format import ObjectWriter
 from odradek.node.tiers.search import TierSearch
 from odradek.node.tiers.uploads import Uploads
@@ -125,3 +126,7 @@ def tiers_expire_only_what_is_stored(patch: Patches) -> None:
         return min(end, tier.end_offset)
 
     everywhere(patch, "expired_end", original, expired_end)
+
+
+def tiers_write_to_any_store(patch: Patches) -> None:
+    patch.setattr(MarkedStore, "write", lambda self, name, data: self._store.write(name, data))

@@ -10,6 +10,7 @@ import pytest
 from tests.sim.guards.clients import RPCS, Clients, Refused
 from tests.sim.settings.stage import Stage
 
+from odradek.node.tiers.marked_store import MARKS
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.v1 import record_service_pb2 as pb
 
@@ -39,13 +40,15 @@ class Store:
     def hang(self, seconds):
         self.fail(seconds, error=None)
 
-    async def read_part(self, *arguments):
+    async def read_part(self, name, *arguments):
+        if self.error is FileNotFoundError and name.startswith(MARKS):
+            return await self._read_part(name, *arguments)
         await asyncio.sleep(self.delay_s)
         away_s = (self._back_ms - self._now_ms()) / 1000
         if away_s > 0 and self.error:
             raise self.error("the store is away")
         await asyncio.sleep(max(0, away_s))
-        return await self._read_part(*arguments)
+        return await self._read_part(name, *arguments)
 
 
 @pytest.fixture(scope="module")

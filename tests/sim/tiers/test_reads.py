@@ -41,6 +41,14 @@ def test_the_first_offset_stays_when_the_local_log_is_freed(stage):
     assert {stage.fetch("t", offset).log_start for offset in (3, 21, 22)} == {0}
 
 
+def test_before_the_first_upload_all_records_wait_for_it(stage):
+    stage.create("plain")
+    stage.fill("t", 3)
+    stage.trim("t", 1)
+    assert [stage.offset("t", kind) for kind in (LATEST_TIERED, PENDING_UPLOAD)] == [-1, 1]
+    assert stage.offset("plain", PENDING_UPLOAD) == -1
+
+
 def test_a_read_keeps_to_the_size_limit_but_has_a_batch(stage):
     stage.fill("t", 22)
     assert stage.fetch("t", 1, bytes_max=1).offsets == [1]
@@ -54,6 +62,7 @@ def test_no_read_is_out_of_range_while_segments_are_deleted(stage):
         stage.write("t")
         for offset in range(max(0, end - 7), end):
             assert stage.fetch("t", offset, bytes_max=1).offsets == [offset]
+        stage.wait(0.01)
     assert stage.offset("t", EARLIEST_LOCAL) == 25
 
 
@@ -226,7 +235,7 @@ def test_random_reads_and_searches_stay_within_the_memory_limit(monkeypatch):
         began_ms = stage.now_ms()
         for number in range(300):
             stage.write("t", bytes(9000), age_ms=stage.now_ms() - (began_ms + number))
-        stage.wait(2 + spare_buffers.KEPT_MS / 1000)  # the buffers of uploads count too
+        stage.wait(5 + spare_buffers.KEPT_MS / 1000)  # the buffers of uploads count too
         memory = stage.node.broker._node.memory
         used = []
         for offset in Random(0).sample(range(280), 100):

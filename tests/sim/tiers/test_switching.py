@@ -123,5 +123,5 @@ def test_a_broker_that_cannot_read_its_bucket_says_so_at_its_start(caplog, is_aw
     stage = TieredStage()
     stage.bucket.is_away = is_away
     with stage:
-        assert ("tiered storage cannot read s3://bucket: the bucket is away" in caplog.text) == is_away
+        assert ("tiered storage cannot use s3://bucket: the bucket is away" in caplog.text) == is_away
         assert ("tiered storage" in caplog.text) == is_away

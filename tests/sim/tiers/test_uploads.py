@@ -55,7 +55,7 @@ def test_an_outage_adds_no_rows(stage):
     stage.bucket.is_away = True
     stage.fill("t", 22)
     stage.wait(60)
-    assert stage.bucket.requests["write"] > 5
+    assert stage.bucket.requests["read"] > 10, "each attempt begins with a look for the mark"
     assert not stage.tier("t").dropped
 
 
@@ -240,6 +240,7 @@ def test_a_filled_partition_learns_of_an_outage_before_its_turn(stage, monkeypat
     stage.restart()
     stage.create_tiered("t")
     stage.create_tiered("queued")
+    stage.wait(1)
     stage.bucket.is_away = True
     stage.bucket.delay_s = 60
     stage.fill("t", 6)
@@ -253,5 +254,5 @@ def test_a_filled_partition_learns_of_an_outage_before_its_turn(stage, monkeypat
     stage.wait(60)
     assert refusal() == "KAFKA_STORAGE_ERROR"
     stage.bucket.is_away = False
-    stage.wait(60)
+    stage.wait(4 * 60)  # the write, and three reads that check the store
     assert refusal() == "THROTTLING_QUOTA_EXCEEDED", "one of its five segments is stored"

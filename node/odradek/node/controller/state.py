@@ -145,7 +145,8 @@ def _append_image(frame: bytearray, image: MetadataImage) -> Steps[None]:
         rows = yield from in_order(getattr(image, table).values(), lambda row: repr(row.key))
         yield from append_records(frame, rows)
     if image.remote_storage_url:
-        yield from append_records(frame, [RemoteStorageRecord(url=image.remote_storage_url)])
+        store = RemoteStorageRecord(url=image.remote_storage_url, mark=image.store_mark)
+        yield from append_records(frame, [store])
     for key in (yield from in_order(image.tiers)):
         yield from append_records(frame, [TierRecord.of(key, image.tiers[key])])
     if image.has_had_scram_users and not image.scram:

@@ -71,16 +71,17 @@ def consequences(
 ) -> Steps[list[Record]]:
     """Return the records that must share an entry with these, which may delete topics or change their configs."""
     following: list[Record] = []
-    has_url = not probe.url or probe.url == image.remote_storage_url
+    # Even under the same URL, the store may be a new one. So the record also clears the mark.
+    is_new_store = bool(probe.url) and not image.url_in_use()
     for record in records:
         yield
         if isinstance(record, RemoveTopicRecord):
             following += yield from _clear(image, image.topics_by_id[record.topic_id], now_ms)
         elif isinstance(record, ConfigRecord) and record.resource_type == ResourceType.TOPIC:
             changes = {change.name: change.value for change in record.changes}
-            if is_tiered(changes) and not has_url and not image.url_in_use():
+            if is_tiered(changes) and is_new_store:
                 following.append(RemoteStorageRecord(url=probe.url))
-                has_url = True
+                is_new_store = False
             elif REMOTE_STORAGE_ENABLE in changes and not is_tiered(changes):
                 following += yield from _clear(image, image.topic(record.resource_name), now_ms)
     return following
@@ -102,6 +103,9 @@ def _clear(image: MetadataImage, topic: TopicImage | None, now_ms: int) -> Steps
 
 def change_tier(image: MetadataImage, request: AskedChange, random: Random, now_ms: int) -> list[Record]:
     """Decide on a broker's request. Raises ItemError if it does not fit the metadata any more."""
+    if request.change == TierChange.MARK:
+        # The first mark stays. Its record is repeated for a broker whose snapshot is from release 0.6.0, and lacks it.
+        return [RemoteStorageRecord(url=image.remote_storage_url, mark=image.store_mark or request.topic_id)]
     tier = image.tiers.get((request.topic_id, request.partition), NO_TIER)
     record = TierChangeRecord(
         topic_id=request.topic_id, partition=request.partition, change=request.change, time_ms=now_ms

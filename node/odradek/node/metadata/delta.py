@@ -123,6 +123,9 @@ class MetadataDelta:
         self.predates_http_api = before.predates_http_api
         self.next_producer_id = before.next_producer_id
         self.remote_storage_url = before.remote_storage_url
+        self.store_mark = before.store_mark
+        self.has_new_store = False
+        """Whether the brokers have tested a store that has yet to get its mark."""
         self.snapshot_index = -1
         """The last log index that the snapshot covers, if the replayed records come from a snapshot."""
         self._interned: Interned = {} if interned is None else interned
@@ -206,6 +209,7 @@ class MetadataDelta:
             sns_subscription_index=subscription_index,
             sns_fifo_sources=(yield from self._build_fifo_sources()),
             remote_storage_url=self.remote_storage_url,
+            store_mark=self.store_mark,
             tiers=(yield from before.tiers.updated_in_steps(self.changed_tiers)),
             **tables,
         )
@@ -410,6 +414,8 @@ class MetadataDelta:
 
     def _replay_remote_storage(self, record: RemoteStorageRecord, index: int) -> None:
         self.remote_storage_url = record.url
+        self.store_mark = record.mark
+        self.has_new_store = not record.mark
 
     def _replay_tier(self, record: TierRecord, index: int) -> None:
         self.changed_tiers[record.topic_id, record.partition] = record.image()
@@ -459,6 +465,8 @@ def delta_between(before: MetadataImage, after: MetadataImage) -> Steps[Metadata
     delta.predates_http_api = after.predates_http_api
     delta.next_producer_id = after.next_producer_id
     delta.remote_storage_url = after.remote_storage_url
+    delta.store_mark = after.store_mark
+    delta.has_new_store = not after.store_mark
     for topic in after.topics_by_id.values():
         yield
         earlier = before.topics_by_id.get(topic.topic_id)

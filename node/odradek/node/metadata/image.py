@@ -283,6 +283,8 @@ class MetadataImage:
     """How many FIFO topics each standard queue subscribes to, by its key. It deduplicates in their place."""
     remote_storage_url: str = ""
     """The store that the brokers have probed last. It binds them only while a topic has tiers (`url_in_use`)."""
+    store_mark: bytes = b""
+    """The id in the name of that store's mark, once a broker has written it (`tiers/marked_store`)."""
     tiers: PersistentMap[TierKey, TierImage] = field(default_factory=PersistentMap)
 
     @property
@@ -313,6 +315,10 @@ class MetadataImage:
         """The URL of the store if any topic has tiered storage, or else "". It may look at all configs."""
         is_used = bool(self.remote_storage_url) and any(map(is_tiered, self.configs.values()))
         return self.remote_storage_url if is_used else ""
+
+    def needs_store(self) -> bool:
+        """Whether a topic has tiered storage, or objects wait for their deletion."""
+        return bool(self.tiers or self.url_in_use())
 
     def assignable_topic(self, name: str) -> TopicImage | None:
         """A topic, unless it is being restored: a member would begin before its group's offsets are back."""

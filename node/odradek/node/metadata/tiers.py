@@ -60,9 +60,10 @@ NO_TIER: Final = TierImage()
 
 
 class RemoteStorageRecord(Message, versions="0", flexible="0+"):
-    """Sets the URL of the store that all brokers have probed."""
+    """Sets the URL of the store that all brokers have probed, and later the id of its mark (`tiers/marked_store`)."""
 
     url: str = string("0+")
+    mark: bytes = octets("0+", tag=0)
 
 
 class TierChangeRecord(Message, versions="0", flexible="0+"):
@@ -142,6 +143,8 @@ def changed_tier(tier: TierImage, record: TierChangeRecord) -> TierImage:
             _, left = earliest.objects.split(record.offset)
             rest = [earliest._replace(objects=left)] if left else []
             return replace(tier, dropped=(*rest, *later))
+        case TierChange.MARK:
+            raise AssertionError(f"{record} is no change of a row")
 
 
 def _without_begun(tier: TierImage, now_ms: int) -> TierImage:

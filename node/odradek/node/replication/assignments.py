@@ -15,6 +15,7 @@ from collections import OrderedDict, deque
 from collections.abc import Sequence
 from itertools import compress, count
 from operator import is_not
+from pathlib import Path
 from typing import Final
 
 from odradek.common import slices
@@ -230,6 +231,8 @@ class ReplicaAssignments:
             elif self._node_id not in topic.partitions[index].replicas:
                 self._apply_partition(topic.topic_id, index, was_here=True)
             yield
+        # Release 0.6.0 allowed the store of tiered storage in a log directory, where it may look like a log.
+        unknown = [one for one in unknown if one not in Path(delta.remote_storage_url).parts]
         if unknown:
             log.warning(
                 "%d logs on disk belong to no partition of the cluster, for example because their topic was deleted"

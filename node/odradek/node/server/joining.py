@@ -11,6 +11,7 @@ import contextlib
 import logging
 from collections.abc import Collection, Mapping, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Final
 
 from odradek.common.addresses import is_wildcard
@@ -160,7 +161,27 @@ def _check_store(node: Node) -> None:
     if url and url != node.config.remote_storage_url:
         _on_other_store(node, url)
     if node.tiers is not None:
+        _check_place_of_store(node)
         node.tiers.on_start()
+
+
+def _check_place_of_store(node: Node) -> None:
+    """Refuse a folder inside a data directory. One that the cluster already uses cannot change its URL, and stays."""
+    config = node.config
+    store = Path(config.remote_storage_url)
+    if not store.is_absolute():
+        return
+    for directory in *config.log_dirs, config.metadata_log_dir:
+        if not store.resolve().is_relative_to(Path(directory).resolve()):
+            continue
+        problem = (
+            f"odradek.remote.storage.url={store} is inside the data directory {directory}, so whoever replaces or"
+            " empties that would delete the only copy of old records"
+        )
+        if node.image.remote_storage_url != config.remote_storage_url or not node.image.needs_store():
+            raise ConfigError(f"{problem}: choose a folder outside it")
+        log.warning("%s: move the folder, and leave a symbolic link at its old path", problem)
+        return
 
 
 def _on_other_store(node: Node, url: str) -> None:

@@ -7,7 +7,8 @@ Begin with `service`, which connects the parts. `uploads` writes objects in the 
 that `pace` allows. `retention` frees both tiers, and `deletion` removes dropped objects. `reads` and `search` serve
 consumers from `cache`, which `store_reader` fills. `status` and `lost_objects` have what an operator sees.
 `filling` makes a restore wait for the uploads. `stale_leaders` handles a leader that lacks stored records.
-`threaded_store` calls a bucket or a `folder_store`, which `probe` tests before its first use.
+`threaded_store` calls a bucket or a `folder_store`, which `probe` tests before its first use. `marked_store`
+refuses any store but the cluster's own.
 
 Invariants: no local record is deleted before the metadata has its object as stored, or has a first offset above it; an
 object is deleted only because the metadata has it as dropped.

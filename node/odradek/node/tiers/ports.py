@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from random import Random
 
 from odradek.node.config import NodeConfig
 from odradek.node.metadata.image import MetadataImage
@@ -24,6 +25,7 @@ class TierPorts:
     router: Router
     image: Callable[[], MetadataImage]
     memory: MemoryLimit
+    random: Random
     wall_ms: Callable[[], int]
     new_timer: NewTimer
     apply_role: Callable[[bytes, int], None]

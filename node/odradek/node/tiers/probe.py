@@ -1,14 +1,14 @@
 """Tests the store before the first topic gets tiered storage: each broker writes, reads and deletes a small object.
 
-Each broker reads what another has written. That refuses a folder which the brokers do not share. At its start
-a broker only reads, and a failure is a warning, because an outage of the store must not keep it down.
+Each broker reads what another has written. That refuses a folder or a bucket which the brokers do not share. From then
+on, `marked_store` keeps them to that store.
 """
 
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Mapping
+from random import Random
 from typing import Final
 
 from odradek.node.controller.tiers import StoreProbe
@@ -18,22 +18,25 @@ from odradek.node.requests.router import Router, after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.tiers import ProbeStep, ProbeStoreRequest, ProbeStoreResponse
 
-log = logging.getLogger(__name__)
-
 PROBES: Final = "probes/"
 """How the names of the small objects begin."""
 _STEP_TIMEOUT_S: Final = 4.0
 _REQUEST_TIMEOUT_S: Final = _STEP_TIMEOUT_S + 2.0
-_RETRY_S: Final = 30.0
 
 
-async def probe_brokers(router: Router, image: MetadataImage, test_id: bytes) -> StoreProbe:
+async def probe_brokers(router: Router, image: MetadataImage, random: Random) -> StoreProbe:
     """Have all brokers test the store. The active controller calls this."""
-    ids = sorted(image.brokers)
-    if down := [one for one in ids if image.brokers[one].fenced]:
-        return StoreProbe(problem=f"every broker must test the store first, and node {down[0]} is down")
+    if down := [one.broker_id for one in image.brokers.values() if one.fenced]:
+        return StoreProbe(problem=f"every broker must test the store first, and node {min(down)} is down")
+    return await probe_live_brokers(router, image, random)
+
+
+async def probe_live_brokers(router: Router, image: MetadataImage, random: Random) -> StoreProbe:
+    """Have the brokers that are up test the store."""
+    ids = [one.broker_id for one in image.live_brokers]
     if not ids:
         return StoreProbe(problem="the cluster has no broker to test the store")
+    test_id = random.randbytes(16)
 
     async def ask_all(step: ProbeStep, writers: list[int]) -> dict[int, ProbeStoreResponse]:
         deadline = after(_REQUEST_TIMEOUT_S)
@@ -91,30 +94,3 @@ async def take_step(store: RemoteStore, url: str, request: ProbeStoreRequest) ->
     if problem:
         return ProbeStoreResponse(error_code=ErrorCode.KAFKA_STORAGE_ERROR, error_message=problem, url=url)
     return ProbeStoreResponse(url=url)
-
-
-class StartCheck:
-    """Tests at a broker's start whether it can read the store, and again until it can."""
-
-    def __init__(self, store: RemoteStore) -> None:
-        self._store = store
-        self.problem = ""
-        """Why the latest try has failed, or empty."""
-
-    async def run(self, url: str) -> None:
-        self.problem = await self._try_read()
-        if self.problem:
-            log.warning("tiered storage cannot read %s: %s", url, self.problem)
-        while self.problem:
-            await asyncio.sleep(_RETRY_S)
-            self.problem = await self._try_read()
-
-    async def _try_read(self) -> str:
-        """Ask for an object that does not exist. That shows wrong keys, a missing bucket and an unmounted folder."""
-        try:
-            await self._store.read_part(f"{PROBES}absent", 0, 1)
-        except FileNotFoundError:
-            pass
-        except OSError as error:
-            return str(error)
-        return ""

@@ -11,8 +11,8 @@ import asyncio
 import logging
 from collections import OrderedDict
 from collections.abc import Callable, Coroutine, Iterable
+from dataclasses import replace
 from itertools import zip_longest
-from pathlib import Path
 
 from odradek.common import slices
 from odradek.common.slices import Steps
@@ -23,8 +23,8 @@ from odradek.node.tiers.cache import PartCache
 from odradek.node.tiers.deletion import ObjectDeletion
 from odradek.node.tiers.filling import filling_refusal
 from odradek.node.tiers.lost_objects import LostObjects
+from odradek.node.tiers.marked_store import MarkedStore
 from odradek.node.tiers.ports import TierPorts
-from odradek.node.tiers.probe import StartCheck
 from odradek.node.tiers.reads import RemoteReads
 from odradek.node.tiers.retention import RetentionRule, expired_end, freed_end
 from odradek.node.tiers.row_changes import RowChangeError, RowChanges
@@ -46,11 +46,13 @@ class TierService:
     """The tiered storage of one broker."""
 
     def __init__(self, ports: TierPorts) -> None:
-        self._ports = ports
-        self._replicas = ports.replicas
         self.store = ports.store
+        """Whatever store the URL leads to. Only its test uses this, and all else uses the marked one."""
         self._rows = RowChanges(ports)
-        self._start_check = StartCheck(ports.store)
+        self._marked_store = MarkedStore(ports, self._rows)
+        self._watching: asyncio.Task[None] | None = None
+        self._ports = ports = replace(ports, store=self._marked_store)
+        self._replicas = ports.replicas
         self.reader = StoreReader(ports)
         self.cache = PartCache(ports, self.reader)
         self.reads = RemoteReads(ports.replicas, self.cache)
@@ -80,7 +82,7 @@ class TierService:
     @property
     def read_problem(self) -> str:
         """Why this broker cannot read the store, or empty."""
-        return self.reader.problem or self._start_check.problem
+        return self._marked_store.problem or self.reader.problem
 
     def search(self, partition: LocalPartition) -> TierSearch:
         return TierSearch(partition, self._replicas, self.cache)
@@ -125,10 +127,11 @@ class TierService:
 
         self._begin(trim())
 
-    def _begin(self, work: Coroutine[None, None, None]) -> None:
+    def _begin(self, work: Coroutine[None, None, None]) -> asyncio.Task[None]:
         task = asyncio.create_task(work)
         self._tasks[task] = None
         task.add_done_callback(self._tasks.pop)
+        return task
 
     def _still_leads(self, partition: LocalPartition, leader_epoch: int) -> bool:
         return self._replicas.leads_tiered(partition) and partition.replica.leader_epoch == leader_epoch
@@ -148,10 +151,8 @@ class TierService:
     # -- events
 
     def on_start(self) -> None:
-        """Check the store in the background, unless it is a folder that the first tiered topic has yet to create."""
-        url = self._ports.config.remote_storage_url
-        if not Path(url).is_absolute() or self._ports.image().url_in_use():
-            self._begin(self._start_check.run(url))
+        """Begin to check the store. That runs in the background, because an outage must not keep the broker down."""
+        self._watching = self._begin(self._marked_store.watch())
 
     def on_image(self, delta: MetadataDelta, image: MetadataImage) -> None:
         # The checks begin with the first image. Until then the node's metadata may be long outdated.
@@ -160,6 +161,9 @@ class TierService:
         self.stale_leaders.on_image(image)
         if not image.remote_storage_url:
             return
+        if delta.has_new_store and self._watching is not None:
+            self._watching.cancel()
+            self.on_start()
         if not delta.is_replayed or delta.changes_broker_configs:
             self._check_all()
             return

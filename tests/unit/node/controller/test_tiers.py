@@ -112,10 +112,22 @@ def test_a_snapshot_has_the_rows_and_the_url():
         rows.store(base, base + 10)
     rows.ask(TierChange.TRIM, offset=25)
     rows.begin(50, 60)
+    rows.ask(TierChange.MARK)
     restored = MetadataState(lambda delta, image: None)
     finish(restored.restore(b"".join(snapshot_of(rows.image))))
     assert dict(restored.image.tiers) == {(TOPIC_ID, 0): rows.tier}
-    assert restored.image.url_in_use() == PROBE.url
+    assert (restored.image.url_in_use(), restored.image.store_mark) == (PROBE.url, TOPIC_ID)
+
+
+def test_the_first_mark_stays_until_a_store_is_tested_again():
+    rows = Rows()
+    rows.ask(TierChange.MARK)
+    rows.commit(change_tier(rows.image, AskedChange(b"u" * 16, 0, -1, TierChange.MARK), rows.random, 9))
+    rows.switch("true")
+    rows.switch("false")
+    assert rows.image.store_mark == TOPIC_ID
+    rows.switch("true")
+    assert not rows.image.store_mark
 
 
 def test_a_probe_holds_only_for_the_brokers_that_took_part():

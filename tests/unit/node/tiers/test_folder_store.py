@@ -1,4 +1,4 @@
-"""A folder that is away is not taken for an empty one, and kills and deletions leave nothing in it."""
+"""Kills and deletions leave nothing in a folder."""
 
 import os
 from contextlib import closing
@@ -6,7 +6,6 @@ from unittest.mock import patch
 
 import pytest
 
-from odradek.common.object_store.store import StoreUnavailableError
 from odradek.node.tiers.probe import take_step
 from odradek.node.tiers.threaded_store import ThreadedStore
 from odradek.proto.kafka.messages.tiers import ProbeStep, ProbeStoreRequest
@@ -32,24 +31,6 @@ async def probe(store):
 
 def contents(folder):
     return {path.relative_to(folder).as_posix() for path in folder.rglob("*")}
-
-
-@pytest.mark.parametrize("has_mount_point", [False, True])
-async def test_a_folder_that_is_away_is_unavailable(store, folder, has_mount_point):
-    await probe(store)
-    await store.write(NAME, b"records")
-    away = folder.rename(folder.with_name("away"))
-    if has_mount_point:
-        folder.mkdir()
-    for call in store.read_part(NAME, 0, 7), store.write("topic/0/next", b"more"), store.delete(NAME):
-        with pytest.raises(StoreUnavailableError, match="not mounted"):
-            await call
-    if has_mount_point:
-        folder.rmdir()
-    away.rename(folder)
-    assert await store.read_part(NAME, 0, 7) == b"records"
-    with pytest.raises(FileNotFoundError):
-        await store.read_part("topic/0/next", 0, 4)
 
 
 @pytest.mark.parametrize("is_repeated", [False, True])

@@ -28,7 +28,7 @@ class ChangeTierResponse(Message, key=10041, versions="0", flexible="0+"):
 
 
 class ChangeTierRequest(Request[ChangeTierResponse], key=10041, versions="0", flexible="0+"):
-    """Asks the controller to change a partition's objects. Only the present leader may, except for FORGET."""
+    """Asks the controller to change a partition's objects. Only the present leader may, except for FORGET and MARK."""
 
     topic_id: bytes = uuid("0+")
     partition: int = int32("0+")

@@ -217,12 +217,12 @@ def _look_up(
             partition, max(partition.log.log_start_offset, node.replicas.first_offset(partition))
         )
     stored = node.replicas.tier_of(partition).stored
-    if not stored:
-        return _Listed()
-    if at.timestamp == _LATEST_TIERED:
+    if at.timestamp == _LATEST_TIERED and stored:
         return _Listed(offset=stored.last.end_offset - 1, leader_epoch=stored.last.last_epoch)
-    assert at.timestamp == _PENDING_UPLOAD, at
-    return _at_offset(partition, stored.last.end_offset)
+    if at.timestamp == _PENDING_UPLOAD and partition.log.config.remote_storage_enable:
+        pending = stored.last.end_offset if stored else node.replicas.first_offset(partition)
+        return _at_offset(partition, pending)
+    return _Listed()
 
 
 def _at_offset(partition: LocalPartition, offset: int) -> _Listed:
