@@ -9,10 +9,12 @@ import pytest
 from tests.support.in_process.stream_node import on_node, settle
 
 from odradek.node.api.grpc.refusal import StatusError
+from odradek.node.api.grpc.services import servicers
 from odradek.node.calls.named_producers import LENT_MAX, NUMBER_MAX, NamedProducer, ProducerPool
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import MAX_SEQUENCE
+from odradek.v1 import record_service_pb2
 from odradek.v1.record_pb2 import ACKS_ALL, ACKS_LEADER, Record
 
 E = ErrorCode
@@ -165,3 +167,12 @@ async def test_fields_for_queues_need_a_queue_topic(node, topic):
     assert not node.sent["Produce"] and node.services.image.topic("missing") is None
     await node.create("q", 1, [("odradek.queue.enable", "true")])
     assert (await node.publish(Record(delay_ms=1000), topic="q")).offsets == [0]
+
+
+@pytest.mark.parametrize("name", ["Publish", "PublishStream"])
+def test_a_request_with_too_many_records_is_not_parsed_to_its_end(name):
+    (method,) = (one for _, methods in servicers() for one in methods if one.name == name)
+    data = getattr(record_service_pb2, f"{name}Request")(records=[{}]).SerializeToString() * 1_000_000
+    with pytest.raises(StatusError, match="too many records: at most 10000"):
+        for step, _ in enumerate(method.parse(data)):
+            assert step < 5

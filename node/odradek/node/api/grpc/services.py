@@ -12,9 +12,10 @@ from functools import cache, partial
 from importlib import import_module
 from typing import Any, Final, NamedTuple
 
+from odradek.node.api.grpc.arguments import RECORDS_MAX
 from odradek.node.api.grpc.methods import GrpcCall, GrpcMethod, MethodType, Servicer
 from odradek.node.api.grpc.records.log_messages import decode_produce
-from odradek.node.api.grpc.refusal import with_statuses
+from odradek.node.api.grpc.refusal import invalid, with_statuses
 from odradek.node.api.grpc.serving import large_messages
 
 _Function = Callable[[GrpcCall, Any], Awaitable[Any]]
@@ -59,10 +60,21 @@ def _servicer(service: _Service) -> Servicer:
     for rpc in described.methods:
         function = with_statuses(_imported_when_called(service.module, rpc.name))
         request = getattr(messages, rpc.input_type.name)
-        parse = decode_produce if rpc.full_name == _PRODUCE else partial(large_messages.parse, request)
+        check = _check_record_count if rpc.name in ("Publish", "PublishStream") else None
+        parse = (
+            decode_produce
+            if rpc.full_name == _PRODUCE
+            else partial(large_messages.parse, request, check=check)
+        )
         method_type = MethodType((rpc.client_streaming, rpc.server_streaming))
         methods.append(GrpcMethod(rpc.name, function, method_type, parse, service.bytes_max))
     return Servicer(described.full_name, methods)
+
+
+def _check_record_count(begun: Any) -> None:
+    """Raise StatusError if the start of a request to publish has too many records already."""
+    if len(begun.records) > RECORDS_MAX:
+        raise invalid(f"too many records: at most {RECORDS_MAX} in a request")
 
 
 def _imported_when_called(module: str, rpc_name: str) -> _Function:

@@ -25,10 +25,8 @@ from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import SMALL_BYTES
 from odradek.proto.kafka.errors import ErrorCode
 
-ELEMENTS_MAX: Final = 100_000
-"""The longest list in a request that only reads, which a client without a login may be able to send."""
 _ELEMENT_BYTES: Final = 512
-"""About what a method allocates for an element of such a list, of which the JSON may have only three bytes."""
+"""About what a method allocates for an element of a list, of which the JSON may have only three bytes."""
 _FEW_ELEMENTS: Final = 1000
 
 

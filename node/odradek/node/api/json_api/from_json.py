@@ -19,12 +19,15 @@ from typing import Any, Final
 from odradek.common.slices import Steps
 from odradek.common.text_files import MARK, marked_encoding
 from odradek.node.api.grpc.refusal import StatusError, invalid
+from odradek.node.api.json_api import lists
 from odradek.node.api.json_api.fields import JsonField, fields_of, members_of
 from odradek.proto.kafka.primitives import uvarint
 from odradek.proto.transcoding import varint
 
 PIECE_BYTES: Final = 64 * 1024
 _NAME_BYTES_MAX: Final = 1024
+_COUNTED_FROM: Final = 8
+"""A list that has this many elements is counted before the others are converted. Most lists are shorter."""
 _BLANKS: Final = re.compile(rb"[ \t\r\n]{1,%d}" % PIECE_BYTES)
 _PLAIN: Final = re.compile(rb'[^"\\\x00-\x1f]{1,%d}' % PIECE_BYTES)
 _ESCAPES: Final = re.compile(
@@ -52,14 +55,35 @@ _EXPECTED: Final = {
     "int64": "a whole number of 64 bits",
 }
 
+_RUN_BYTES: Final = 16 * 1024
+_RUN_LEVELS: Final = 3
+
+
+@cache
+def _run_of_members(closing: str) -> re.Pattern[bytes]:
+    """Return a pattern for valid members of a list or an object, each with its comma and of at most `_RUN_LEVELS`."""
+    blanks = rb"[ \t\r\n]*+"
+    string = b'%b"(?>%b|%b)*+"%b' % (blanks, _PLAIN.pattern, _ESCAPES.pattern, blanks)
+    value = scalar = b"(?>%b|%b(?:%b)%b)" % (string, blanks, _LITERAL.pattern, blanks)
+    for _ in range(_RUN_LEVELS):
+        # A member has either a comma and a successor, or the closing sign after it.
+        as_list = rb"\[%b(?>%b(?:,(?!%b\])|(?=\])))*+\]" % (blanks, value, blanks)
+        as_object = rb"\{%b(?>%b:%b(?:,(?!%b\})|(?=\})))*+\}" % (blanks, string, value, blanks)
+        value = b"(?>%b|%b(?:%b|%b)%b)" % (scalar, blanks, as_list, as_object, blanks)
+    return re.compile(b"(?>%b,)++" % (value if closing == "]" else string + b":" + value))
+
 
 def to_protobuf(
-    descriptor: Any, text: bytes | bytearray, elements_max: int | None = None, *, means_base64: bool = True
+    descriptor: Any,
+    text: bytes | bytearray,
+    elements_max: int = lists.ELEMENTS_MAX,
+    *,
+    means_base64: bool = True,
 ) -> Steps[bytes]:
     """Encode the message that `text` has as JSON. No text is the empty message. Raises StatusError.
 
-    `elements_max` limits the length of each list. Unless the client `means_base64`, a key or value in base64 must
-    look like no word."""
+    `elements_max` limits each list and map that has no limit of its own. Unless the client `means_base64`, a key or
+    value in base64 must look like no word."""
     if encoding := marked_encoding(text):
         raise invalid(f"the request is in {encoding.upper()}: send it in UTF-8")
     reader = _JsonReader(text, elements_max, means_base64)
@@ -74,7 +98,7 @@ def to_protobuf(
 def is_json(data: bytes) -> Steps[bool]:
     """Return whether `data` is one JSON value with nothing around it, so that a request with it stores these bytes."""
     try:
-        return len((yield from _JsonReader(data, None).any_value())) == len(data)
+        return len((yield from _JsonReader(data).any_value())) == len(data)
     except StatusError:
         return False
 
@@ -92,7 +116,9 @@ def _may_be_word(end: bytearray, decoded_start: bytearray) -> bool:
 class _JsonReader:
     """Reads JSON from the front of a text, and appends its protobuf encoding to `encoded`."""
 
-    def __init__(self, text: bytes | bytearray, elements_max: int | None, means_base64: bool = True) -> None:
+    def __init__(
+        self, text: bytes | bytearray, elements_max: int = lists.ELEMENTS_MAX, means_base64: bool = True
+    ) -> None:
         self._text = text
         self._means_base64 = means_base64
         self._elements_max = elements_max
@@ -117,26 +143,30 @@ class _JsonReader:
                 raise self._fault(f"{earlier} is given already")
             else:
                 given[field.oneof or field.name] = name
-                yield from (self._map if field.is_map else self._list if field.is_repeated else self._value)(
-                    field
-                )
+                if field.is_repeated:
+                    limit = lists.OWN_LIMITS.get(f"{descriptor.full_name}.{field.name}", self._elements_max)
+                    yield from (self._map if field.is_map else self._list)(field, limit)
+                else:
+                    yield from self._value(field)
             self._path.pop()
             has_more = yield from self._next("}")
 
-    def _list(self, field: JsonField) -> Steps[None]:
+    def _list(self, field: JsonField, limit: int) -> Steps[None]:
         has_more, index = (yield from self._open("[", "]", "a list")), 0
         while has_more:
-            if index == self._elements_max:
-                raise self._fault(f"the list has more than {index} elements: divide it among several calls")
+            if index in (_COUNTED_FROM, limit):
+                yield from self._check_length(index, limit)
             self._path.append(f"[{index}]")
             yield from self._value(field)
             self._path.pop()
             has_more, index = (yield from self._next("]")), index + 1
 
-    def _map(self, field: JsonField) -> Steps[None]:
+    def _map(self, field: JsonField, limit: int) -> Steps[None]:
         key, value = fields_of(field.type)
-        has_more = yield from self._open("{", "}", "an object")
+        has_more, index = (yield from self._open("{", "}", "an object")), 0
         while has_more:
+            if index in (_COUNTED_FROM, limit):
+                yield from self._check_length(index, limit)
             start = self._begin(field)
             if (yield from self.peek()) != '"':
                 raise self.unexpected("a key in double quotes")
@@ -148,7 +178,12 @@ class _JsonReader:
             yield from self._value(value)
             self._path.pop()
             self._end(start)
-            has_more = yield from self._next("}")
+            has_more, index = (yield from self._next("}")), index + 1
+
+    def _check_length(self, index: int, limit: int) -> Steps[None]:
+        """Raise StatusError if the list or map whose element `index` comes next has more than `limit` elements."""
+        if (yield from lists.has_more_than(limit - index, self._text, self._at)):
+            raise self._fault(f"the list has more than {limit} elements: divide it among several calls")
 
     def _value(self, field: JsonField) -> Steps[None]:
         is_quoted = (yield from self.peek()) == '"'
@@ -225,6 +260,8 @@ class _JsonReader:
         yield from self.peek()
         began, closings = self._at, list[str]()
         while True:
+            if closings:
+                yield from self._skip_members(closings)
             if closings and closings[-1] == "}":
                 self._decoded((yield from self._string("a name in double quotes")))
                 yield from self._take(":")
@@ -245,6 +282,14 @@ class _JsonReader:
                 closings.pop()
             if not closings:
                 return memoryview(self._text)[began : self._at]
+
+    def _skip_members(self, closings: list[str]) -> Steps[None]:
+        """Check the plain members that come next in bulk, so that a value which proves too large has cost little."""
+        if len(self._text) > _RUN_BYTES and len(closings) + _RUN_LEVELS <= DEPTH_MAX:
+            while run := _run_of_members(closings[-1]).match(self._text, self._at, self._at + _RUN_BYTES):
+                self._decoded(run[0])
+                self._at = run.end()
+                yield
 
     def peek(self) -> Steps[str]:
         """Skip blanks, and return the next byte as a character; "" at the end."""
@@ -300,7 +345,7 @@ class _JsonReader:
                 raise self.unexpected(r"the end of the string (a line break in it is written \n)")
             yield
 
-    def _decoded(self, data: bytearray) -> str:
+    def _decoded(self, data: bytes | bytearray) -> str:
         try:
             return data.decode()
         except UnicodeDecodeError:

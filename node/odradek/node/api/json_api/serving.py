@@ -17,7 +17,7 @@ from odradek.node.api.http.admission import admit
 from odradek.node.api.http.logins import HttpLogins
 from odradek.node.api.http.responses import JSON, MessageResponse, cacheable
 from odradek.node.api.json_api import openapi, protocol, read_only
-from odradek.node.api.json_api.calls import ELEMENTS_MAX, ApiCalls, ApiMethod, reserve_for_lists, respond
+from odradek.node.api.json_api.calls import ApiCalls, ApiMethod, reserve_for_lists, respond
 from odradek.node.api.json_api.from_json import to_protobuf
 from odradek.node.api.json_api.protocol import HttpRefusalError
 from odradek.node.api.json_api.to_json import fragments
@@ -57,10 +57,8 @@ class JsonApi:
         only_reads = name in read_only.READING
 
         async def parse(body: bytearray) -> bytes:
-            elements_max, means_base64 = ELEMENTS_MAX if only_reads else None, protocol.means_base64(request)
-            return await run(
-                to_protobuf(rpc.descriptor.input_type, body, elements_max, means_base64=means_base64)
-            )
+            means_base64 = protocol.means_base64(request)
+            return await run(to_protobuf(rpc.descriptor.input_type, body, means_base64=means_base64))
 
         async def receive() -> Any:
             bytes_max = min(BODY_BYTES_MAX, 2 * (rpc.method.bytes_max or BODY_BYTES_MAX))

@@ -12,7 +12,7 @@ from odradek.node.api.grpc.records import record_pages
 from odradek.node.api.grpc.refusal import StatusError, status_of
 from odradek.node.api.http import connection
 from odradek.node.api.http.responses import HTTP_STATUS
-from odradek.node.api.json_api import protocol, serving
+from odradek.node.api.json_api import protocol
 from odradek.node.api.json_api.calls import ApiCalls
 from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.proto.kafka.errors import ErrorCode
@@ -101,11 +101,12 @@ async def test_a_large_page_without_memory_is_dropped_and_read_again(api, monkey
     assert [one["valueBytes"] for one in (await reading)["records"]] == [100_000]
 
 
-async def test_the_lists_of_a_read_are_limited_and_wait_for_memory(api, monkeypatch):
-    monkeypatch.setattr(serving, "ELEMENTS_MAX", 2000)
-    answer = await api.post("Metadata", {"topics": ["t"] * 2001})
-    assert answer.status == 400 and answer.message.startswith("topics: the list has more than 2000")
-    await api.ok("Publish", {"topic": "t", "records": [{}] * 2001})
+async def test_a_publish_beyond_its_limit_of_records_is_refused(api):
+    answer = await api.post("Publish", {"topic": "t", "records": [{}] * 10_001})
+    assert answer.status == 400 and answer.message.startswith("records: the list has more than 10000")
+
+
+async def test_the_lists_of_a_read_wait_for_memory(api):
     memory = api.node.memory
     other, memory.limit_bytes = MemoryClaim(memory), 1_500_000
     await other.reserved(1_000_000, "HTTP lists")

@@ -12,11 +12,13 @@ from tests.support.in_process.step_lengths import counted
 
 from odradek.common.slices import finish
 from odradek.node.api.grpc.refusal import StatusError
-from odradek.node.api.json_api import from_json, to_json
+from odradek.node.api.json_api import from_json, lists, to_json
 from odradek.node.api.json_api.fields import fields_of
+from odradek.v1.group_service_pb2 import ListGroupLagsRequest
 from odradek.v1.log_service_pb2 import ListOffsetsRequest
 from odradek.v1.record_service_pb2 import PublishRequest
 from odradek.v1.security_service_pb2 import UpdateQuotasRequest
+from odradek.v1.topic_service_pb2 import CreateTopicRequest
 
 MESSAGES = [one for rpc in RPCS.values() for one in (rpc.descriptor.input_type, rpc.descriptor.output_type)]
 VALUES = {
@@ -60,6 +62,64 @@ def test_every_message_is_written_and_read_as_json_format_does(seed):
         assert json.loads(text) == MessageToDict(message, always_print_fields_with_no_presence=True)
         assert parsed(text, type(message)) == message
         assert parsed(MessageToJson(message, preserving_proto_field_name=True), type(message)) == message
+
+
+@pytest.mark.parametrize(
+    ("kind", "start", "element", "limit"),
+    [
+        (PublishRequest, '{"records":[', "{}", 10_000),
+        (
+            PublishRequest,
+            '{"records": [',
+            ' {"valueJson": {"a": ["]\\",", {}]}, "headers": [{}, {}]}\n',
+            10_000,
+        ),
+        (PublishRequest, '{"records":[{"headers":[', '{"key":"a"}', 200_000),
+        (ListGroupLagsRequest, '{"group_ids":[', '"a"', 1_000),
+        (ListGroupLagsRequest, '{"groupIds":[', '"a"', 1_000),
+        (CreateTopicRequest, '{"assignments":[{"nodeIds":[', "1", 100_000),
+        (CreateTopicRequest, '{"configs":{', '"a":"b"', 100_000),
+    ],
+)
+def test_a_list_beyond_its_limit_is_refused_before_it_is_converted(kind, start, element, limit):
+    text = start + ",".join([element] * (limit + 1))
+    with pytest.raises(StatusError, match=f"more than {limit} elements"):
+        for step, _ in enumerate(from_json.to_protobuf(kind.DESCRIPTOR, text.encode())):
+            assert step < 500 + limit // 50
+
+
+@pytest.mark.parametrize(
+    "element", ["{}", '{"valueJson":' + "[" * 20 + "]" * 20 + "}"], ids=["counted", "too deep"]
+)
+@pytest.mark.parametrize("limit", [3, 8, 108, 150])
+def test_a_list_may_reach_its_limit(monkeypatch, element, limit):
+    monkeypatch.setitem(lists.OWN_LIMITS, "odradek.v1.PublishRequest.records", limit)
+    full = '{"records":[' + ",".join([element] * limit)
+    assert len(parsed(full + '],"topic":"t","sequence":1}').records) == limit
+    with pytest.raises(StatusError, match=f"more than {limit} elements"):
+        parsed(full + ",{}]}")
+
+
+def test_a_long_value_is_checked_in_bulk():
+    text = json.dumps([{"a": [1.5, None], "b": {"c": 'ä"'}}] * 10_000).encode()
+    assert finish(from_json.is_json(text)) and len(list(from_json.is_json(text))) < 100
+
+
+def test_the_check_in_bulk_agrees_with_that_of_single_members(monkeypatch):
+    chance = random.Random(0)
+    valid = (
+        r'[1, {"a" :[true,-0.5e3, "ä\n\ud83d\ude00"],"b":{ }, "c":{"d":[[ ],[0]]}},null ,"",[10],2]'.encode()
+    )
+    texts = [b"[" * depth + b"[[[]]],1" + b"]" * depth for depth in (97, 98)]
+    for _ in range(2000):
+        at = chance.randrange(len(valid))
+        added = bytes(chance.choices(b' ,:"[]{}01e\\\n\xff', k=chance.randrange(2)))
+        texts.append(valid[:at] + added + valid[at + chance.randrange(3) :])
+    texts = [text[:-1] + b" " * 200 + text[-1:] for text in texts]
+    singly = [finish(from_json.is_json(text)) for text in texts]
+    monkeypatch.setattr(from_json, "_RUN_BYTES", 200)
+    assert [finish(from_json.is_json(text)) for text in texts] == singly
+    assert 200 < sum(singly) < 1800
 
 
 def test_no_message_contains_itself_so_the_descriptors_limit_the_nesting():

@@ -5,6 +5,7 @@ Pure. Source: protobuf.dev/programming-guides/encoding.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, Final
 
@@ -20,8 +21,10 @@ ENCODED_AT_ONCE: Final = 1000
 _VARINT, _WITH_LENGTH = 0, 2
 
 
-def parse(message_class: Any, data: bytes) -> Steps[Any]:
-    """Parse `data` as a `message_class`, yielding to the event loop between pieces. Raises DecodeError."""
+def parse(message_class: Any, data: bytes, check: Callable[[Any], None] | None = None) -> Steps[Any]:
+    """Parse `data` as a `message_class`, yielding to the event loop between pieces. Raises DecodeError.
+
+    `check` gets the message after each piece, and may raise an error to spare the work on the rest."""
     message, view = message_class(), memoryview(data)
     parsed = position = 0
     with suppress(IndexError, ValueError):  # protobuf parses the rest, or says what is wrong with it
@@ -36,6 +39,8 @@ def parse(message_class: Any, data: bytes) -> Steps[Any]:
                 yield
                 message.MergeFromString(data[parsed:position])
                 parsed = position
+                if check:
+                    check(message)
     message.MergeFromString(data[parsed:])
     return message
 
