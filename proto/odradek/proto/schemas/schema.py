@@ -23,6 +23,13 @@ class MissingExtraError(SchemaError):
     """The library of a format is not installed."""
 
 
+class WorkerUnavailableError(TimeoutError):
+    """Work on a schema has no result, for a reason that lies in the machine and not in the schema."""
+
+    def __str__(self) -> str:
+        return f"The work on the schema was not finished, because {self.args[0]}. Try again"
+
+
 class CompatibilityPolicy(StrEnum):
     """The setting `compatibilityPolicy`, which only JSON Schema obeys."""
 

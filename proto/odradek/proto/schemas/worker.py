@@ -1,29 +1,45 @@
-"""Child processes for work on schemas, which may take long, use much memory or crash in a library."""
+"""Child processes for work on schemas, which may take long, use much memory or crash in a library.
+
+Only what the work itself causes is a verdict on the schema: its CPU time, its memory, or a crash. How long it takes on
+the clock depends on the machine's load, so a child that is slow, stuck or killed gives `WorkerUnavailableError`."""
 
 import asyncio
 import faulthandler
 import os
 import pickle
+import signal
 import subprocess
 import sys
-from collections.abc import Callable
+import threading
+import time
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import IO, Any, TypeVar, cast
 
 from odradek.common.windows import DETACHED
 from odradek.proto.schemas import formats
-from odradek.proto.schemas.schema import FORMATS, SchemaError
+from odradek.proto.schemas.schema import FORMATS, SchemaError, WorkerUnavailableError
 
 T = TypeVar("T")
 
-TIME_LIMIT_S = 10.0
+CPU_LIMIT_S = 10.0
+WAIT_LIMIT_S = 30.0
 IDLE_S = 60.0
 MAX_CHILDREN = 2  # of each pool
 QUICK_BYTES = 128 << 10
 MAX_MEMORY_BYTES = 512 << 20
 MAX_ERROR_LENGTH = 2000
 _SIZE_BYTES = 4
+_CPU_CHECK_S = 0.1
+_OUT_OF_CPU = -signal.SIGPROF if hasattr(signal, "setitimer") else 75
+"""The return code of a child that has used up its CPU time."""
+_CRASHES = {
+    -getattr(signal, name)
+    for name in ("SIGABRT", "SIGBUS", "SIGFPE", "SIGILL", "SIGSEGV")
+    if hasattr(signal, name)
+}
+_FIRST_CRASH_ON_WINDOWS = 0xC0000000
 
 
 class SchemaWorker:
@@ -33,13 +49,15 @@ class SchemaWorker:
         self._quick, self._slow = {one: _ProcessPool(1) for one in FORMATS}, _ProcessPool(MAX_CHILDREN)
 
     async def run(self, function: Callable[..., T], *arguments: Any) -> T:
-        """Calls a function of a module, with arguments that can be pickled. Its failure is a `SchemaError`."""
-        request = pickle.dumps((TIME_LIMIT_S, function, arguments))
+        """Calls a function of a module, with arguments that can be pickled.
+
+        Raises SchemaError if the function fails or exceeds a limit, and WorkerUnavailableError."""
+        request = pickle.dumps((CPU_LIMIT_S, WAIT_LIMIT_S, function, arguments))
         is_quick = len(request) <= QUICK_BYTES and function in (formats.identity, formats.render)
         result = await (self._quick.get(arguments[0].format, self._slow) if is_quick else self._slow).call(
             request
         )
-        if isinstance(result, SchemaError):
+        if isinstance(result, SchemaError | WorkerUnavailableError):
             raise result
         return cast(T, result)
 
@@ -81,7 +99,10 @@ class _ProcessPool:
             if child.process.poll() is None:
                 return child
             child.end()
-        return _SchemaProcess()
+        try:
+            return _SchemaProcess()
+        except OSError as error:
+            raise WorkerUnavailableError(f"no process could be started ({error})") from None
 
     def _retire(self, child: "_SchemaProcess") -> None:
         self._idle.pop(child).cancel()
@@ -107,12 +128,12 @@ class _SchemaProcess:
 
     async def call(self, request: bytes) -> Any:
         try:
-            async with asyncio.timeout(TIME_LIMIT_S):
+            async with asyncio.timeout(WAIT_LIMIT_S):
                 answer = await asyncio.wrap_future(self._thread.submit(self._exchange, request))
+        except WorkerUnavailableError:
+            raise
         except TimeoutError:
-            raise SchemaError(f"The schema is too complex: it took more than {TIME_LIMIT_S:g} s") from None
-        except (OSError, EOFError):
-            raise SchemaError("The process that worked on the schema ended without an answer") from None
+            raise WorkerUnavailableError(f"the machine is too busy to do it in {WAIT_LIMIT_S:g} s") from None
         return pickle.loads(answer)
 
     def end(self) -> None:
@@ -122,9 +143,12 @@ class _SchemaProcess:
         self._thread.shutdown(wait=False)
 
     def _exchange(self, request: bytes) -> bytes:
-        self._requests.write(request)
-        self._requests.flush()
-        return self._read(int.from_bytes(self._read(_SIZE_BYTES)))
+        try:
+            self._requests.write(request)
+            self._requests.flush()
+            return self._read(int.from_bytes(self._read(_SIZE_BYTES)))
+        except (OSError, EOFError):
+            raise _why_ended(self.process.wait()) from None
 
     def _read(self, size: int) -> bytes:
         data = self._answers.read(size)
@@ -139,6 +163,15 @@ class _SchemaProcess:
         self.process.wait()
 
 
+def _why_ended(code: int) -> SchemaError | WorkerUnavailableError:
+    """Return the error for a child that has ended with this return code, and without an answer."""
+    if code == _OUT_OF_CPU:
+        return SchemaError(f"The schema is too complex: it took more than {CPU_LIMIT_S:g} s of CPU time")
+    if code in _CRASHES or code >= _FIRST_CRASH_ON_WINDOWS:
+        return SchemaError("The process that worked on the schema has crashed")
+    return WorkerUnavailableError(f"its process ended with the code {code}")
+
+
 def _outcome(function: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
     try:
         return function(*arguments)
@@ -148,6 +181,8 @@ def _outcome(function: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
         return SchemaError("The schema's types are nested too deeply")
     except MemoryError:
         return SchemaError(f"The schema is too complex: it needs more than {MAX_MEMORY_BYTES >> 20} MiB")
+    except OSError as error:  # such as a full disk
+        return WorkerUnavailableError(f"the system has failed ({error})"[:MAX_ERROR_LENGTH])
     except Exception as error:
         return SchemaError(f"{type(error).__name__}: {error}"[:MAX_ERROR_LENGTH])
 
@@ -159,6 +194,29 @@ def _limit_memory() -> None:
         resource.setrlimit(resource.RLIMIT_DATA, (MAX_MEMORY_BYTES, MAX_MEMORY_BYTES))
 
 
+@contextmanager
+def _cpu_limit(limit_s: float) -> Iterator[None]:
+    """End this process with `_OUT_OF_CPU` if the block uses more CPU time than this."""
+    if hasattr(signal, "setitimer"):  # The kernel ends even a library that keeps the GIL.
+        signal.signal(signal.SIGPROF, signal.SIG_DFL)
+        signal.setitimer(signal.ITIMER_PROF, limit_s)
+        yield
+        signal.setitimer(signal.ITIMER_PROF, 0)
+    else:
+        is_done = threading.Event()
+        threading.Thread(
+            target=_watch_cpu, args=(time.process_time() + limit_s, is_done), daemon=True
+        ).start()
+        yield
+        is_done.set()
+
+
+def _watch_cpu(end_s: float, is_done: threading.Event) -> None:
+    while not is_done.wait(_CPU_CHECK_S):
+        if time.process_time() > end_s:
+            os._exit(_OUT_OF_CPU)
+
+
 def _serve() -> None:
     sys.setrecursionlimit(5000)
     _limit_memory()
@@ -167,10 +225,11 @@ def _serve() -> None:
     os.dup2(nowhere, 1)  # What a library prints is no answer.
     with suppress(EOFError, OSError, pickle.UnpicklingError), open(parent, "wb") as answers:
         while True:
-            limit_s, function, arguments = pickle.load(sys.stdin.buffer)
+            cpu_limit_s, wait_limit_s, function, arguments = pickle.load(sys.stdin.buffer)
             # The parent may be killed meanwhile. This watchdog needs neither the GIL nor a signal.
-            faulthandler.dump_traceback_later(limit_s + 2, file=nowhere, exit=True)
-            answer = pickle.dumps(_outcome(function, arguments))
+            faulthandler.dump_traceback_later(wait_limit_s + 2, file=nowhere, exit=True)
+            with _cpu_limit(cpu_limit_s):
+                answer = pickle.dumps(_outcome(function, arguments))
             faulthandler.cancel_dump_traceback_later()
             answers.write(len(answer).to_bytes(_SIZE_BYTES) + answer)
             answers.flush()

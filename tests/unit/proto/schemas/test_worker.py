@@ -2,6 +2,8 @@
 
 import asyncio
 import os
+import re
+import signal
 import subprocess
 import sys
 import time
@@ -10,7 +12,7 @@ import pytest
 
 from odradek.proto.schemas import worker as module
 from odradek.proto.schemas.formats import identity
-from odradek.proto.schemas.schema import MAX_DEPTH, MAX_SIZE, Schema, SchemaError
+from odradek.proto.schemas.schema import MAX_DEPTH, MAX_SIZE, Schema, SchemaError, WorkerUnavailableError
 
 
 @pytest.fixture
@@ -66,16 +68,49 @@ async def test_slow_work_holds_up_no_other_and_ends_with_its_caller(worker):
 
 @pytest.mark.ci
 async def test_work_goes_on_after_each_kind_of_failure(worker, monkeypatch):
-    with monkeypatch.context() as patch, pytest.raises(SchemaError, match="took more than"):
-        patch.setattr(module, "TIME_LIMIT_S", 0.1)
-        await worker.run(time.sleep, 100)
-    with pytest.raises(SchemaError, match="ended"):
-        await worker.run(os._exit, 1)
+    with monkeypatch.context() as patch, pytest.raises(SchemaError, match="s of CPU time"):
+        patch.setattr(module, "CPU_LIMIT_S", 0.1)
+        await worker.run(re.match, "(a+)+$", "a" * 100 + "b")  # it keeps the GIL
+    with pytest.raises(SchemaError, match="crashed"):
+        await worker.run(os.abort)
     with pytest.raises(SchemaError, match="MiB"):
         await worker.run(bytes, module.MAX_MEMORY_BYTES)
     monkeypatch.setattr(module, "IDLE_S", 0.01)
     await ended(await worker.run(os.getpid))
     assert await worker.run(abs, -1) == 1
+
+
+@pytest.mark.ci
+async def test_a_busy_or_failing_machine_gives_no_verdict_on_the_schema(worker, monkeypatch):
+    monkeypatch.setattr(module, "CPU_LIMIT_S", 0.1)
+    await worker.run(time.sleep, 0.3)
+    with pytest.raises(WorkerUnavailableError, match="ended with the code"):
+        await worker.run(signal.raise_signal, signal.SIGKILL)
+    with pytest.raises(WorkerUnavailableError, match="Bad file descriptor"):
+        await worker.run(os.close, 999)
+    monkeypatch.setattr(module, "WAIT_LIMIT_S", 0.1)
+    with pytest.raises(WorkerUnavailableError, match="too busy"):
+        await worker.run(time.sleep, 100)
+    monkeypatch.setattr(sys, "executable", "/no/python")
+    with pytest.raises(WorkerUnavailableError, match="no process could be started"):
+        await worker.run(abs, 1)
+
+
+@pytest.mark.ci
+def test_cpu_time_is_limited_without_the_timers_of_unix():
+    program = f"""
+import signal, time
+del signal.setitimer
+import {module.__name__} as m
+with m._cpu_limit(0.1):
+    time.sleep(0.3)
+print("slept", flush=True)
+with m._cpu_limit(0.1):
+    while True:
+        pass
+"""
+    done = subprocess.run([sys.executable, "-c", program], capture_output=True, timeout=60)
+    assert (done.stdout, done.returncode) == (b"slept\n", 75)
 
 
 @pytest.mark.ci

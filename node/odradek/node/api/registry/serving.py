@@ -33,7 +33,7 @@ from odradek.node.schemas.errors import RegistryCode as Code
 from odradek.node.schemas.errors import RegistryError
 from odradek.proto.call_metadata import CLUSTER_ID_KEY
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.schemas.schema import MAX_SIZE, SchemaError
+from odradek.proto.schemas.schema import MAX_SIZE, SchemaError, WorkerUnavailableError
 
 _MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
 _MISDIRECTED: Final = HTTPStatus.MISDIRECTED_REQUEST * 100 + 1
@@ -65,6 +65,8 @@ async def serve(node: Node, logins: HttpLogins, request: Request, until_sent: Ex
         return _error(node, request, error.code, str(error))
     except SchemaError as error:
         return _error(node, request, Code.INVALID_SCHEMA, f"Invalid schema: {error}")
+    except WorkerUnavailableError as error:
+        return _error(node, request, Code.TIMED_OUT, str(error))
     _count(node, route, HTTPStatus.OK)
     if isinstance(result, list):  # it may have all schemas
         items = ("," * bool(at) + _encode(one) for at, one in enumerate(result))

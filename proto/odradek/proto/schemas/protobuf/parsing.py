@@ -1,6 +1,7 @@
 """Compiles a Protobuf schema with protoc, which sees only a temporary folder with the schema and its references."""
 
 import base64
+import errno
 import os
 import re
 import tempfile
@@ -173,6 +174,8 @@ def _compile(
                 (sources / name).parent.mkdir(parents=True, exist_ok=True)
                 (sources / name).write_bytes(text.encode(errors="replace"))
             except OSError as error:
+                if error.errno in (errno.ENOSPC, errno.EMFILE, errno.ENFILE):
+                    raise  # the machine is at fault, and not the file's name
                 raise SchemaError(f"The file {name!r} cannot be compiled: {error.strerror}") from None
         # In one set, a registered copy of a built-in file would conflict with it.
         sets = {f"{folder}/{index}": FileDescriptorSet(file=files) for index, files in enumerate(compiled)}

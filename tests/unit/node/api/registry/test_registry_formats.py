@@ -5,6 +5,8 @@ import json
 import pytest
 from tests.support.clients.schema_registry import Rest
 
+from odradek.proto.schemas import formats, worker
+from odradek.proto.schemas.schema import WorkerUnavailableError
 from odradek.testing import BrokerThread
 
 
@@ -76,3 +78,21 @@ def test_a_look_up_finds_a_version_that_was_stored_without_its_undeclared_option
 
     stored = rest.add("dropped", schema(""))
     assert rest(f"POST /subjects/dropped{query}", schema("[(rules).gt = 0]"))["id"] == stored
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("stuck", [formats.identity, formats.incompatibilities])
+def test_a_check_that_is_not_finished_is_a_server_error(rest, monkeypatch, stuck):
+    async def run(self, function, *arguments):
+        if function is stuck:
+            raise WorkerUnavailableError("the machine is too busy")
+        return function(*arguments)
+
+    subject = stuck.__name__
+    rest.add(subject, opened("a", subject))
+    with monkeypatch.context() as patch:
+        patch.setattr(worker.SchemaWorker, "run", run)
+        assert rest.add(subject, opened(subject)) == 50002 and "too busy. Try again" in rest.message
+        assert rest(f"POST /compatibility/subjects/{subject}/versions/latest", opened(subject)) == 50002
+    rest.add(subject, opened(subject))
+    assert rest(f"GET /subjects/{subject}/versions") == [1, 2]
