@@ -10,7 +10,7 @@ from __future__ import annotations
 import errno
 import os
 import re
-from typing import Final
+from typing import BinaryIO, Final
 
 MARK: Final = "\ufeff"
 FILE_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -25,9 +25,14 @@ class EncodingError(ValueError):
 def read(path: str | os.PathLike[str]) -> str:
     """The text of a file. Raises OSError."""
     with open(path, "rb") as file:
-        data = file.read(FILE_BYTES_MAX + 1)
+        return read_stream(file, os.fspath(path))
+
+
+def read_stream(file: BinaryIO, name: str) -> str:
+    """The text of an open file, such as stdin. Raises OSError, which has the `name`."""
+    data = file.read(FILE_BYTES_MAX + 1)
     if len(data) > FILE_BYTES_MAX:
-        raise OSError(errno.EFBIG, f"the file has more than {FILE_BYTES_MAX} bytes", os.fspath(path))
+        raise OSError(errno.EFBIG, f"the file has more than {FILE_BYTES_MAX} bytes", name)
     return decode(data)
 
 

@@ -28,6 +28,7 @@ from odradek.client.cli.main import (
     target_of,
 )
 from odradek.client.cli.records.input_format import (
+    RECORD_BYTES_MAX,
     InputFormat,
     InputRecord,
     lines_with_keys,
@@ -87,6 +88,7 @@ With --encode, keys and values are JSON as `odradek consume --decode` prints it.
 `value_schema_guid` names that schema, or else `value_schema_id`, and likewise for the key.
 
 Input can be UTF-8, or UTF-16 with a byte-order mark. Lines can end in LF or CRLF.
+A record can have at most 32 MiB, and after compression it must fit the topic's max.message.bytes.
 
 Without -p or --partitioner, --tombstone searches the topic for up to 10 seconds, and writes to
 every partition that contains the key. If you may not read the topic, or the search times out,
@@ -430,6 +432,7 @@ async def _produce(options: argparse.Namespace, encoder: RecordEncoder | None) -
             partitioner=PARTITIONERS[options.partitioner or "murmur2"],
             compression=options.compression,
             delivery_timeout_ms=options.delivery_timeout,
+            max_buffered_bytes=RECORD_BYTES_MAX,
         ) as producer:
             await _send_all(options, producer, batches, checker, history, written)
     checker.tell_of_created()

@@ -168,7 +168,7 @@ def _request(options: argparse.Namespace) -> dict[str, Any]:
     name = options.file
     try:
         text = text_files.checked(
-            text_files.decode(sys.stdin.buffer.read()) if name == "-" else text_files.read(name)
+            text_files.read_stream(sys.stdin.buffer, "stdin") if name == "-" else text_files.read(name)
         )
     except text_files.EncodingError as error:
         raise exits.usage(f"{name}: {error}") from None

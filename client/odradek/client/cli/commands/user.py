@@ -107,7 +107,7 @@ def _new_password(name: str) -> str:
         if password != ask_password("The same again: "):
             raise exits.CommandError("the passwords differ: nothing was changed")
     else:
-        password = secret_in(text_files.decode(sys.stdin.buffer.read()), "stdin")
+        password = secret_in(text_files.read_stream(sys.stdin.buffer, "stdin"), "stdin")
     if not password or "\n" in password:
         raise exits.usage("expected the password as one line on stdin")
     return password

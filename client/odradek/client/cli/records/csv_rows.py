@@ -9,18 +9,27 @@ import csv
 import io
 import json
 import re
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
 from itertools import chain, islice
 from typing import Any, Final, NamedTuple
 
 from odradek.client.cli.main import complain
-from odradek.client.cli.records.input_format import InputRecord, Read, parse_timestamp
+from odradek.client.cli.records.input_format import (
+    INPUT_BYTES_MAX,
+    RECORD_BYTES_MAX,
+    InputRecord,
+    InputTooLongError,
+    Read,
+    parse_timestamp,
+    too_long,
+)
 from odradek.common import text_files
 
 _DELIMITERS: Final = ",;\t|"
-_CELL_CHARACTERS_MAX: Final = 100 * 1024 * 1024
 _HEAD_LINES_MAX: Final = 100
+_HEAD_CHARACTERS_MAX: Final = 1024 * 1024
 _DECLARED_DELIMITER: Final = re.compile(r'"?sep=(.)"?[\r\n]*')
 _QUOTED: Final = re.compile(r'"[^"]*"')
 _UNDECODED: Final = re.compile("[\0\ud800-\udfff]")
@@ -47,7 +56,7 @@ def read_csv(
     """Yield a record for each row that is not empty. Raises ValueError with the number of the line. A row that does not
     fit the columns goes to `on_bad` instead, if that is given."""
     columns: _Columns | None = None
-    for number, cells in _rows(_lines(read, options.encoding), options.delimiter):
+    for number, cells in _limited_rows(_CsvInput(read), options):
         is_first = columns is None
         try:
             columns = columns or _Columns(options, cells)
@@ -71,8 +80,8 @@ class _Columns:
             self._names = [str(number) for number in range(1, len(first) + 1)]
         while not self._names[-1]:  # a spreadsheet saves every column that was ever used
             self._names.pop()
-        for index, name in enumerate(self._names):
-            if name and name in self._names[:index]:
+        for name, count in Counter(self._names).items():
+            if name and count > 1:
                 raise ValueError(
                     f"two columns have the name {name!r}. Without a header row, give --no-header"
                 )
@@ -141,8 +150,27 @@ def _time_ms(text: str) -> int:
     return time_ms
 
 
-def _rows(lines: Iterator[str], delimiter: str | None) -> Iterator[tuple[int, list[str]]]:
+def _limited_rows(source: _CsvInput, options: CsvOptions) -> Iterator[tuple[int, list[str]]]:
     """Yield the cells of each row that is not empty, with the number of its first line."""
+    number = 1
+    try:
+        for cells, last_line in _rows(_lines(source, options.encoding), options.delimiter):
+            source.row_bytes = 0
+            if any(cell.strip() for cell in cells):
+                yield number, cells
+            number = last_line + 1
+    except InputTooLongError as error:
+        raise ValueError(f"line {number} of the input: {error}") from None
+    except csv.Error as error:
+        if "field limit" in str(error):
+            fault = str(too_long("a value is too long, or its quote is not closed"))
+        else:
+            fault = f'a quoted value is not closed properly ({error}): write a quote in it as ""'
+        raise ValueError(f"line {number} of the input: {fault}") from None
+
+
+def _rows(lines: Iterator[str], delimiter: str | None) -> Iterator[tuple[list[str], int]]:
+    """Yield the cells of each row, with the number of its last line. Raises csv.Error."""
     head = _head(lines)
     if head and (declared := _DECLARED_DELIMITER.fullmatch(head[0])):  # Excel's first line, such as sep=;
         head[0], delimiter = "\n", delimiter or declared[1]
@@ -150,18 +178,10 @@ def _rows(lines: Iterator[str], delimiter: str | None) -> Iterator[tuple[int, li
     delimiter = delimiter or _delimiter(rows)
     # People type "id, name". Otherwise spaces belong to the value.
     is_spaced = bool(rows) and 0 < rows[0].count(delimiter) == rows[0].count(f"{delimiter} ")
-    csv.field_size_limit(_CELL_CHARACTERS_MAX)
+    csv.field_size_limit(RECORD_BYTES_MAX)
     reader = csv.reader(chain(head, lines), delimiter=delimiter, skipinitialspace=is_spaced, strict=True)
-    number = 1
-    try:
-        for cells in reader:
-            if any(cell.strip() for cell in cells):
-                yield number, cells
-            number = reader.line_num + 1
-    except csv.Error as error:
-        raise ValueError(
-            f'line {number} of the input: a quoted value is not closed properly ({error}): write a quote in it as ""'
-        ) from None
+    for cells in reader:
+        yield cells, reader.line_num
 
 
 def _head(lines: Iterator[str]) -> list[str]:
@@ -171,7 +191,7 @@ def _head(lines: Iterator[str]) -> list[str]:
         head.append(line)
         quotes += line.count('"')
         rows += quotes % 2 == 0 and bool(line.strip())
-        if rows == 2:
+        if rows == 2 or sum(map(len, head)) > _HEAD_CHARACTERS_MAX:
             break
     return head
 
@@ -188,9 +208,9 @@ def _delimiter(rows: list[str]) -> str:
     return found[0]
 
 
-def _lines(read: Read, encoding: str | None) -> Iterator[str]:
+def _lines(source: _CsvInput, encoding: str | None) -> Iterator[str]:
     """Yield the lines of the input with their ends. A byte-order mark tells the encoding, else it is `encoding`."""
-    data = io.BufferedReader(_CsvInput(read))
+    data = io.BufferedReader(source)
     start = data.peek(4)
     if start.startswith(_WORKBOOKS):
         raise ValueError('the input is a workbook or an archive: save the sheet as "CSV UTF-8"')
@@ -209,15 +229,20 @@ def _lines(read: Read, encoding: str | None) -> Iterator[str]:
 
 
 class _CsvInput(io.RawIOBase):
-    """Makes a file object of a `Read` function."""
+    """Makes a file object of a `Read` function. It raises InputTooLongError if a row does not end."""
 
     def __init__(self, read: Read) -> None:
         self._read = read
+        self.row_bytes = 0
+        """The bytes that were read since the last row has ended."""
 
     def readable(self) -> bool:
         return True
 
     def readinto(self, buffer: Any) -> int:
+        if self.row_bytes > INPUT_BYTES_MAX:
+            raise too_long(f"the row does not end in {INPUT_BYTES_MAX >> 20} MiB")
         chunk = self._read(len(buffer))
+        self.row_bytes += len(chunk)
         buffer[: len(chunk)] = chunk
         return len(chunk)

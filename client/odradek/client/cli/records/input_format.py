@@ -35,7 +35,22 @@ _MARK: Final = text_files.MARK.encode()
 #: Matches input that is UTF-32, or UTF-16 without a byte-order mark.
 _NOT_UTF8: Final = re.compile(rb"\xff\xfe\0\0|\0\0\xfe\xff|(?:[\t\n\r -~]\0){2}|(?:\0[\t\n\r -~]){2}")
 
+RECORD_BYTES_MAX: Final = 32 * 1024 * 1024
+"""The largest record that the command sends, before compression. The topic's limit applies after it."""
+INPUT_BYTES_MAX: Final = 2 * RECORD_BYTES_MAX
+"""The most input that is read for one line, field, row or whole file. Quotes and base64 make it exceed its record."""
+_ESCAPE_EXCESS: Final = 4
+"""JSON may write a byte as six, such as \\u0000. Only two of them count towards `INPUT_BYTES_MAX`."""
+
 Read = Callable[[int], bytes]
+
+
+class InputTooLongError(ValueError):
+    """The input for one record exceeds `INPUT_BYTES_MAX`. The rest is not read, even with --skip-bad."""
+
+
+def too_long(what: str) -> InputTooLongError:
+    return InputTooLongError(f"{what}, and a record can have at most {RECORD_BYTES_MAX >> 20} MiB")
 
 
 class LineField(NamedTuple):
@@ -113,7 +128,7 @@ class InputFormat:
                 yield _record(self._fields(source), number)
             except ValueError as error:
                 named = ValueError(f"{self.unit} {number} of the input: {reason(error)}")
-                if on_bad is None or not self._end:
+                if on_bad is None or not self._end or isinstance(error, InputTooLongError):
                     raise named from None
                 on_bad(named)
 
@@ -151,15 +166,18 @@ class InputFormat:
 
 
 def lines_with_keys(
-    read: Read, delimiter: bytes | None, *, needs_keys: bool = False
+    read: Read, delimiter: bytes | None, *, needs_keys: bool = False, is_json: bool = False
 ) -> Iterator[InputRecord]:
     """Parse each line as a record, whose key is the text before the first delimiter, if there is one (as in kcat). With
     a delimiter, blank lines are skipped. Raises ValueError for a line without a key if `needs_keys`."""
-    source = _Buffered(read, lines=delimiter is None or b"\r" not in delimiter)
+    source = _Buffered(read, lines=delimiter is None or b"\r" not in delimiter, is_json=is_json)
     number = 0
     while not source.at_end():
         number += 1
-        line = source.until(b"\n")
+        try:
+            line = source.until(b"\n")
+        except InputTooLongError as error:
+            raise ValueError(f"line {number} of the input: {error}") from None
         if delimiter is None:
             yield InputRecord(line, number=number)
             continue
@@ -277,8 +295,9 @@ class _Buffered:
     """Buffers an input for the parser, which reads up to delimiters or by length. With `lines`, a \\n in a delimiter
     also matches \\r\\n, and byte-order marks before records are skipped."""
 
-    def __init__(self, read: Read, lines: bool = True) -> None:
+    def __init__(self, read: Read, lines: bool = True, *, is_json: bool = False) -> None:
         self._read = read
+        self._is_json = is_json
         self._lines = lines
         self._buffer = bytearray()
         self._position = 0
@@ -323,12 +342,16 @@ class _Buffered:
 
     def until(self, delimiter: bytes, end: bytes = b"") -> bytes:
         """Consume the input through the next delimiter, and return the bytes before it; at EOF, return the rest. If the
-        record terminator `end` is given and comes first, consume it and raise ValueError."""
+        record terminator `end` is given and comes first, consume it and raise ValueError. Raises InputTooLongError."""
         pattern, longest = _search(delimiter, end, self._lines)
-        start = self._position
+        start, bytes_max = self._position, INPUT_BYTES_MAX
         while (found := pattern.search(self._buffer, start)) is None:
             # The delimiter may start in the bytes that are already buffered.
             behind = max(0, len(self._buffer) - self._position - longest + 1)
+            if behind > bytes_max and self._is_json:
+                bytes_max = self._json_bytes_max()
+            if behind > bytes_max:
+                raise too_long(f"there is no {shown(delimiter)} in {INPUT_BYTES_MAX >> 20} MiB")
             if not self._more():
                 break
             start = self._position + behind
@@ -340,9 +363,16 @@ class _Buffered:
         # At EOF the delimiter may lack its line end.
         return taken if found else taken.removesuffix(delimiter.rstrip(b"\r\n"))
 
+    def _json_bytes_max(self) -> int:
+        """Return how long the JSON line in the buffer may be, given its escapes so far."""
+        escapes = min(self._buffer.count(b"\\u", self._position), RECORD_BYTES_MAX)
+        return INPUT_BYTES_MAX + _ESCAPE_EXCESS * escapes
+
     def exactly(self, count: int) -> bytes:
         if count < 0:
             raise ValueError(f"{count} is not a length")
+        if count > INPUT_BYTES_MAX:
+            raise too_long(f"a field has the length {count}")
         while len(self._buffer) - self._position < count:
             if not self._more():
                 raise ValueError(f"the input ends where {count} bytes should be")
@@ -368,7 +398,7 @@ class _Buffered:
         return True
 
     def _take(self, count: int) -> bytes:
-        taken = bytes(self._buffer[self._position : self._position + count])
+        taken = bytes(memoryview(self._buffer)[self._position : self._position + count])
         self._position += count
         return taken
 

@@ -15,7 +15,7 @@ from concurrent.futures import CancelledError
 from threading import Thread
 from typing import Any, NamedTuple
 
-from odradek.client.cli.records.input_format import InputRecord, Read, reason
+from odradek.client.cli.records.input_format import INPUT_BYTES_MAX, InputRecord, Read, reason, too_long
 from odradek.common.windows import O_BINARY
 
 #: Splits an input into records.
@@ -127,9 +127,12 @@ def _windows_console() -> Any:
 
 
 def whole(read: Read) -> Iterator[InputRecord]:
-    """Yield the whole input as one record."""
-    chunks = []
+    """Yield the whole input as one record. Raises InputTooLongError."""
+    chunks, size = [], 0
     while chunk := read(1024 * 1024):
+        size += len(chunk)
+        if size > INPUT_BYTES_MAX:
+            raise too_long(f"the input has more than {INPUT_BYTES_MAX >> 20} MiB")
         chunks.append(chunk)
     yield InputRecord(b"".join(chunks))
 

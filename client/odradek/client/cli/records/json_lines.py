@@ -77,7 +77,7 @@ def read_json_lines(
     """Yield a record for each JSON line that is not blank. Raises ValueError with the number of a malformed line.
 
     `encoded` has "key" and "value" if they are to be encoded with a schema."""
-    for line in lines_with_keys(read, None):
+    for line in lines_with_keys(read, None, is_json=True):
         text = line.value or b""
         if not text.strip():
             continue

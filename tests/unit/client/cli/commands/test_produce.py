@@ -203,3 +203,14 @@ def test_options_for_a_queue(odradek, tmp_path):
     )
     refused = produce("p-plain", "--deliver-at 2030-01-01")
     assert refused.code == exits.FAILED and "odradek queue create p-plain" in refused.err
+
+
+@pytest.mark.ci
+def test_a_file_without_line_ends_is_refused_and_a_large_record_is_not(odradek, tmp_path):
+    odradek("topic", "create", "p-large", "-p", "1")
+    with open(tmp_path / "in", "wb") as file:
+        file.write(b"a" * 5_000_000 + b"\nimage")
+        file.truncate(100_000_000)
+    done = odradek("produce", "p-large", "-z", "gzip", str(tmp_path / "in"))
+    assert done.code == exits.PARTLY and "records written: 1" in done.err
+    assert "line 2 of the input: there is no '\\n' in 64 MiB" in done.err
