@@ -26,6 +26,7 @@ WITH_ANOTHER_WAY = (
     "client/cli/processes/launching.py",
     "client/cli/records/pipe_gauges.py",
     "client/cli/serving.py",
+    "client/network/tcp_timeout.py",
     "client/runtime/forking.py",
     "client/patterns/worker/forked_children.py",
     "client/sync/background.py",

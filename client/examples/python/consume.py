@@ -19,8 +19,8 @@ CREDIT = 1000  # how many records the node may send ahead
 OPTIONS = [
     ("grpc.enable_http_proxy", 0),  # https_proxy is meant for the web
     ("grpc.keepalive_time_ms", 1_000),  # ping a node that has been silent for a second
-    ("grpc.keepalive_timeout_ms", 1_500),  # on Linux, the wait for the node's machine
-    ("grpc.http2.ping_timeout_ms", 6_000),  # the wait for the node's process
+    ("grpc.keepalive_timeout_ms", 6_000),  # the wait for its answer: a node may pause for five seconds
+    ("grpc.http2.ping_timeout_ms", 6_000),  # the same, for gRPC's older transport
     ("grpc.http2.max_pings_without_data", 0),  # by default gRPC stops after two pings
 ]
 TRY_AGAIN = (

@@ -25,6 +25,7 @@ from odradek.client.network import wrong_port
 from odradek.client.network.channel_options import SETUP_TIMEOUT_MS, options_for
 from odradek.client.network.keepalive import Keepalive
 from odradek.client.network.proxies import proxy_advice
+from odradek.client.network.tcp_timeout import TimeoutShortener
 from odradek.client.runtime import forking
 from odradek.client.runtime.timeouts import GrpcTimeout
 from odradek.client.security import Security
@@ -286,7 +287,8 @@ class NodeLink:
         channel = _Channel(self._client.security, self.address, authority, self._keepalive)
         self._ended.append(channel)  # until the node has proved to be the right one
         try:
-            node = await self._identify(channel)
+            with TimeoutShortener():
+                node = await self._identify(channel)
         except grpc.aio.AioRpcError as failed:
             self.other_cluster_id = ""
             is_untrusted = authority is None and _NOT_VERIFIED.match(failed.details() or "")

@@ -3,9 +3,8 @@
 While a connection has a call or a stream, gRPC pings the node after each second in which nothing has arrived. gRPC's
 own threads send and answer pings, so a busy event loop delays none. Two timeouts end the connection:
 
-* The TCP timeout, if the node's kernel acknowledges no bytes: the machine or the path is gone. gRPC has no option of
-  that name. On Linux it copies `keepalive_timeout_ms` to TCP_USER_TIMEOUT, and does not otherwise enforce it. The
-  kernel also applies it to a connection attempt, and to a full receive window.
+* The TCP timeout, if the node's kernel acknowledges no bytes: the machine or the path is gone. It needs Linux, and
+  `tcp_timeout` sets it. The kernel also applies it to a connection attempt, and to a full receive window.
 * The ping timeout, if the node's process does not answer. It alone applies behind a proxy, and on other systems.
 
 An idle connection is not pinged. Its next request starts the TCP timeout, and the node's pings keep it in a NAT.
@@ -16,13 +15,11 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from odradek.client.network.tcp_timeout import OPTION_MS, PATIENT_TCP_TIMEOUT_MS, TCP_TIMEOUT_MS
+
 PING_INTERVAL_MS: Final = 1_000
 PING_TIMEOUT_MS: Final = 6_000
 """A node may pause for this long. The cluster fences it at about the same time."""
-TCP_TIMEOUT_MS: Final = 1_501
-"""Leaves time for three retransmissions. The value is odd so that `runtime/forking` can recognize the sockets."""
-PATIENT_TCP_TIMEOUT_MS: Final = 4_001
-"""The TCP timeout on a path that is slow or loses packets."""
 PATIENCE_S: Final = 10.0
 """For this long after a TCP timeout, a new connection to the address gets the patient timeout."""
 _SLOWDOWN: Final = 8
@@ -48,7 +45,10 @@ class Keepalive:
         is_patient = now_s < self._patient_until_s
         return (
             ("grpc.keepalive_time_ms", self._ping_interval_ms),
-            ("grpc.keepalive_timeout_ms", PATIENT_TCP_TIMEOUT_MS if is_patient else TCP_TIMEOUT_MS),
+            (
+                "grpc.keepalive_timeout_ms",
+                OPTION_MS[PATIENT_TCP_TIMEOUT_MS if is_patient else TCP_TIMEOUT_MS],
+            ),
             ("grpc.http2.ping_timeout_ms", PING_TIMEOUT_MS),
             # By default gRPC stops pinging when it has no data to send.
             ("grpc.http2.max_pings_without_data", 0),

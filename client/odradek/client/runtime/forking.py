@@ -14,11 +14,9 @@ from pathlib import Path
 from typing import Final
 from weakref import WeakSet
 
-from odradek.client.network.keepalive import PATIENT_TCP_TIMEOUT_MS, TCP_TIMEOUT_MS
+from odradek.client.network.tcp_timeout import client_sockets
 from odradek.common import text_files
 
-_MARKS: Final = (TCP_TIMEOUT_MS, PATIENT_TCP_TIMEOUT_MS)
-"""gRPC hides its sockets, so these odd values of TCP_USER_TIMEOUT mark those of the clients."""
 _GRPC_SHUTDOWN_S: Final = 0.25
 """How long a fork waits after the last channel has closed. gRPC stops its native threads in the background, with no way
 to wait for them, and a child that is forked meanwhile inherits their locks and hangs."""
@@ -133,19 +131,10 @@ def _in_child() -> None:
 
 def _drop_connections() -> None:
     """Give up the child's copies of the clients' sockets, so that a node notices the death of the parent at once."""
-    if sys.platform != "linux":
-        return
     with socket.socket() as unconnected:
-        for descriptor in map(int, os.listdir("/proc/self/fd")):
-            with suppress(OSError):  # it is no TCP socket
-                # Without SOCK_NONBLOCK, a default timeout would make the socket non-blocking, for the parent too.
-                one = socket.socket(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK, fileno=descriptor)
-                try:
-                    if one.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) in _MARKS:
-                        # gRPC still has the number, so no other file may get it.
-                        os.dup2(unconnected.fileno(), descriptor, inheritable=False)
-                finally:
-                    one.detach()
+        for descriptor, _ in client_sockets():
+            # gRPC still has the number, so no other file may get it.
+            os.dup2(unconnected.fileno(), descriptor, inheritable=False)
 
 
 if hasattr(os, "register_at_fork"):

@@ -1,10 +1,16 @@
 """The client leaves a node whose machine is gone, and adapts its keepalive to a poor path or a strict proxy."""
 
 import asyncio
+import os
+import signal
+import subprocess
 import sys
+import time
+from contextlib import ExitStack
 
 import pytest
 from tests.support.network_path import NetworkPath
+from tests.support.places import ROOT
 from tests.support.waiting import until
 from tests.unit.client.fake_node import FakeLog, FakeNode
 from tests.unit.client.fake_stream import Streams
@@ -14,7 +20,13 @@ from odradek.client import Consumer, NodeUnavailableError
 from odradek.client.connection.cluster import ClusterConnection
 from odradek.client.connection.rpc import rpc_of
 from odradek.client.network import keepalive
-from odradek.client.network.keepalive import PATIENCE_S, PATIENT_TCP_TIMEOUT_MS, TCP_TIMEOUT_MS, Keepalive
+from odradek.client.network.keepalive import PATIENCE_S, Keepalive
+from odradek.client.network.tcp_timeout import (
+    OPTION_MS,
+    PATIENT_TCP_TIMEOUT_MS,
+    TCP_TIMEOUT_MS,
+    client_sockets,
+)
 from odradek.v1 import log_service_pb2 as pb
 
 METADATA = rpc_of(pb.MetadataRequest)
@@ -25,7 +37,9 @@ on_linux = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has TC
 
 
 def tcp_timeout_ms(one, now_s):
-    return dict(one.next_options(now_s))["grpc.keepalive_timeout_ms"]
+    option_ms = dict(one.next_options(now_s))["grpc.keepalive_timeout_ms"]
+    assert option_ms >= keepalive.PING_TIMEOUT_MS
+    return next(wanted_ms for wanted_ms in OPTION_MS if OPTION_MS[wanted_ms] == option_ms)
 
 
 def test_only_a_connection_that_soon_follows_a_timeout_is_patient():
@@ -59,6 +73,79 @@ def test_pings_slow_down_once_for_each_connection_that_they_have_ended():
         for _ in range(3):  # each of its calls fails
             one.on_broken("Too many pings", 0)
     assert intervals == [1_000, 8_000, 64_000, 512_000, 512_000]
+
+
+@on_linux
+async def test_the_socket_of_a_connection_gets_the_short_timeout():
+    others = dict(client_sockets())
+    async with FakeNode() as node, ClusterConnection(node.address) as connection:
+        await connection.choose()
+        await until(lambda: [ms for one, ms in client_sockets() if one not in others] == [TCP_TIMEOUT_MS])
+
+
+_NODE = """
+import asyncio, sys
+from tests.unit.client.fake_node import FakeNode, pb
+
+async def main():
+    resumed = asyncio.Event()
+
+    async def metadata(request, context):
+        print("asked", flush=True)
+        await resumed.wait()
+        return pb.MetadataResponse()
+
+    node = FakeNode()
+    node.unary["LogService/Metadata"] = metadata
+    async with node:
+        print(node.address, flush=True)
+        await asyncio.to_thread(sys.stdin.read)
+        resumed.set()
+        await asyncio.Event().wait()
+
+asyncio.run(main())
+"""
+_CLIENT = """
+import asyncio, sys
+from odradek.client.connection.cluster import ClusterConnection
+from odradek.client.connection.rpc import rpc_of
+from odradek.v1.log_service_pb2 import MetadataRequest
+
+async def main(address):
+    async with ClusterConnection(address) as connection:
+        await connection.call_at(address, rpc_of(MetadataRequest), MetadataRequest())
+
+asyncio.run(main(sys.argv[1]))
+"""
+
+
+@on_linux
+@pytest.mark.ci
+def test_a_call_outlasts_a_pause_of_the_node_with_both_transports_of_grpc():
+    with ExitStack() as stack:
+
+        def start(program, *arguments, experiments=""):
+            process = subprocess.Popen(
+                [sys.executable, "-c", program, *arguments],
+                cwd=ROOT,
+                env=os.environ | {"GRPC_EXPERIMENTS": experiments},
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                text=True,
+            )
+            stack.enter_context(process)
+            stack.callback(process.kill)
+            return process
+
+        node = start(_NODE)
+        address = node.stdout.readline().strip()
+        clients = [start(_CLIENT, address, experiments=one) for one in ("-ph2_client", "ph2_client")]
+        assert [node.stdout.readline() for _ in clients] == ["asked\n"] * 2
+        node.send_signal(signal.SIGSTOP)
+        time.sleep(4)  # two intervals of pings, and more than the TCP timeout
+        node.send_signal(signal.SIGCONT)
+        node.stdin.close()
+        assert [one.wait() for one in clients] == [0, 0]
 
 
 @on_linux
