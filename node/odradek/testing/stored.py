@@ -53,7 +53,8 @@ async def stored_records(ask: Ask, topic: str, *, committed: bool) -> list[Consu
                     if one.offset >= position
                 ]
                 position = max(position, header.last_offset + 1)
-            if not batches:
+            readable_end = fetched.last_stable_offset if committed else fetched.high_watermark
+            if not batches and position >= readable_end:  # below it, tiered storage is only slow
                 break
     return records
 

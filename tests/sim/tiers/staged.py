@@ -31,6 +31,8 @@ class WatchedBucket(SimulatedBucket):
         super().__init__(*arguments)
         self.requests = Counter()
         self.bytes_read = 0
+        self.parts_read = 0
+        """The requests for trailers and blocks, without those that only check whether a file is there."""
         self.is_away = False
         self.delay_s = 0
         self.hanging = None
@@ -48,6 +50,7 @@ class WatchedBucket(SimulatedBucket):
             raise StoreUnavailableError("the bucket is away")
 
     async def read_part(self, name, position, size):
+        self.parts_read += size > 1
         await self._pass("read", name)
         self.bytes_read += size
         return await super().read_part(name, position, size)

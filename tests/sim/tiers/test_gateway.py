@@ -10,14 +10,13 @@ import pytest
 from tests.sim.guards.clients import RPCS, Clients, Refused
 from tests.sim.settings.stage import Stage
 
+from odradek.node.tiers import cache_room
 from odradek.node.tiers.marked_store import MARKS
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.v1 import record_service_pb2 as pb
 
 TIERED = {"remote.storage.enable": "true", "internal.segment.bytes": 200, "local.retention.bytes": 1}
 COUNT = 12
-CACHED_S = 45
-"""After so long, a node's cache has dropped what earlier reads have loaded."""
 
 pytestmark = pytest.mark.ci
 both_leaders = pytest.mark.parametrize("topic", ["near", "far"])
@@ -68,9 +67,19 @@ def clients():
         yield clients
 
 
+def forget_reads(stage):
+    """Let the loads end, and make the nodes forget what those have brought."""
+    stage.wait(45)
+    for node in stage.node, stage.other:
+        tiers = node.broker._node.tiers
+        tiers.cache._sweep(tiers.cache._timer.monotonic_ms() + cache_room.SPARE_MS)
+        tiers.cache._sweep(tiers.cache._timer.monotonic_ms() + 2 * cache_room.SPARE_MS)
+        tiers._search_results._results.clear()
+
+
 @pytest.fixture
 def store(clients):
-    clients.stage.wait(CACHED_S)
+    forget_reads(clients.stage)
     store = Store(clients.stage)
     with patch.object(clients.stage.cluster.bucket, "read_part", store.read_part):
         yield store
@@ -134,7 +143,7 @@ def test_a_stream_stops_soon_at_a_lost_object(clients, store):
 def test_pages_have_all_records_in_both_directions_although_the_store_is_slow(clients, store, topic):
     store.delay_s = 0.9
     assert pages(clients, topic, start=at_time(clients, 2)) == list(range(2, COUNT))
-    clients.stage.wait(CACHED_S)
+    forget_reads(clients.stage)
     assert pages(clients, topic, backward=True) == list(range(COUNT))[::-1]
 
 
@@ -191,7 +200,7 @@ def test_kafkas_clients_get_errors_that_they_retry(clients, store):
         topics = [{"topic": "near", "partitions": [{"partition_max_bytes": 1000}]}]
         return clients.stage.ask("FETCH", version, topics=topics).responses[0].partitions[0].error_code
 
-    store.hang(30)
+    store.fail(30)
     assert fetch_error(6) == ErrorCode.KAFKA_STORAGE_ERROR
     assert fetch_error(5) == ErrorCode.NOT_LEADER_OR_FOLLOWER
     topics = [{"name": "near", "partitions": [{"timestamp": clients.first_ms}]}]

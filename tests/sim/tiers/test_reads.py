@@ -16,7 +16,7 @@ from tests.sim.tiers.staged import (
 )
 
 from odradek.node.dataplane import fetch
-from odradek.node.tiers import cache, object_format, spare_buffers
+from odradek.node.tiers import cache, cache_room, load_plan, object_format, spare_buffers
 
 READ_COMMITTED = 1
 
@@ -106,8 +106,21 @@ def test_a_slow_read_outlives_its_fetch(stage):
     errors = []
     while not (fetched := stage.fetch("t", 0, max_wait_ms=500)).offsets:
         errors.append(fetched.error)
-    assert set(errors) == {"KAFKA_STORAGE_ERROR"}
+    assert set(errors) == {"NONE"}
     assert stage.bucket.requests == {"read": 2}
+
+
+def test_a_store_that_fails_slowly_keeps_its_error_until_a_read_succeeds(stage):
+    stage.fill("t", 22)
+    stage.bucket.delay_s = 8
+    stage.bucket.is_away = True
+    errors = [stage.fetch("t", 0, max_wait_ms=500).error for _ in range(12)]
+    assert errors[:3] == ["NONE"] * 3
+    assert set(errors[3:]) == {"KAFKA_STORAGE_ERROR"}
+    stage.bucket.is_away = False
+    while not stage.fetch("t", 0, max_wait_ms=500).offsets:
+        pass
+    assert stage.fetch("t", 15)[:2] == ("NONE", [])
 
 
 @pytest.mark.ci
@@ -243,7 +256,7 @@ def test_random_reads_and_searches_stay_within_the_memory_limit(monkeypatch):
             assert stage.fetch("t", offset + 10).offsets[0] == offset + 10
             used.append(memory.used_bytes)
         assert limit_bytes // 8 < max(used) <= limit_bytes // 4
-        stage.wait(45)
+        stage.wait(2 * cache_room.SPARE_MS / 1000)
         assert not memory.used_bytes
 
 
@@ -257,17 +270,17 @@ def test_a_reader_gets_the_block_that_has_evicted_its_trailer(monkeypatch):
 
 
 def test_a_fetch_of_many_partitions_loads_only_some_at_a_time(stage, monkeypatch):
-    monkeypatch.setattr(fetch, "REMOTE_LOADS_MAX", 2)
+    monkeypatch.setattr(load_plan, "_LOADS_MAX", 2)
     names = "abcde"
     for name in names:
         stage.create_tiered(name)
         stage.fill(name, 6)
-    stage.bucket.delay_s = 0.1
+    stage.bucket.hanging = ""
     stage.bucket.requests.clear()
-    stage.fetch_all(dict.fromkeys(names, 0), max_wait_ms=500, max_bytes=1)
-    stage.wait(1)
-    assert stage.bucket.requests == {"read": 4}, "a trailer and a block for each of two partitions"
+    stage.fetch_all(dict.fromkeys(names, 0), max_wait_ms=500)
+    assert stage.bucket.requests == {"read": 2}
 
+    stage.bucket.hanging = None
     unread = dict.fromkeys(names, 0)
     for _ in names:
         fetched = stage.fetch_all(unread, max_wait_ms=500)
@@ -279,7 +292,7 @@ def test_a_reader_goes_on_when_its_object_is_dropped(stage):
     """Redpanda #15422."""
     stage.fill("t", 22)
     stage.bucket.hanging = stage.objects("t")[0]
-    assert stage.fetch("t", 0).error == "KAFKA_STORAGE_ERROR"
+    assert stage.fetch("t", 0)[:2] == ("NONE", [])
     stage.trim("t", 5)
     assert stage.fetch("t", 0)[:3] == ("OFFSET_OUT_OF_RANGE", [], 5)
     assert stage.read_from("t", 5) == list(range(5, 22))
@@ -318,6 +331,7 @@ def test_readers_stop_at_a_damaged_object_and_uploads_go_on(stage, damage):
 def test_a_full_response_loads_no_further_blocks(monkeypatch, remote_bytes_max, max_bytes):
     """With more partitions than the cache holds, they would evict those that wait for the next Fetch."""
     monkeypatch.setattr(cache, "_ENTRY_BYTES", 0)
+    monkeypatch.setattr(cache, "_TRAILER_ENTRY_BYTES", 0)
     monkeypatch.setattr(cache, "_BYTES_MAX", 8000)
     monkeypatch.setattr(fetch, "REMOTE_BYTES_MAX", remote_bytes_max)
     with TieredStage() as stage:
@@ -348,25 +362,9 @@ def test_a_batch_above_the_limit_of_its_partition_keeps_no_later_partition_waiti
     assert [one.offsets for one in fetched.values()] == [[0], [], [0, 1]]
 
 
-def test_a_block_that_is_one_batch_above_the_limit_is_not_loaded(stage, monkeypatch):
-    """Such blocks of many partitions would evict each other, since a response takes only one."""
-    monkeypatch.setattr(object_format, "BLOCK_BYTES", 1000)
-    stage.create("local")
-    stage.write("local")
-    stage.create_tiered("large", {"internal.segment.bytes": 2100})
-    stage.write("large", bytes(2000), times=3)
-    stage.wait(2)
-    stage.bucket.bytes_read = 0
-    for _ in range(3):
-        assert not stage.fetch_all({"local": 0, "large": 0}, bytes_max=1000)["large"].offsets
-        stage.wait(0.1)
-    assert stage.bucket.bytes_read < 1000
-    assert stage.fetch("large", 0, bytes_max=1000).offsets == [0]
-
-
 @pytest.mark.ci
 def test_a_session_serves_in_turn_more_partitions_than_it_loads_or_returns(stage, monkeypatch):
-    monkeypatch.setattr(fetch, "REMOTE_LOADS_MAX", 2)
+    monkeypatch.setattr(load_plan, "_LOADS_MAX", 2)
     monkeypatch.setattr(fetch, "REMOTE_BYTES_MAX", 100)
     names = "abcde"
     for name in names:

@@ -7,7 +7,8 @@ limits, so a consumer always makes progress (KIP-74).
 
 A request whose records are not in the page cache is parked until they are, up to DISK_GRACE_MS beyond `max_wait_ms`. So
 it gets the response that a blocking read would give, and the event loop serves others meanwhile.
-Records from tiered storage get the same grace, but only while no other partition has any. After it they get an error.
+Records from tiered storage get the same grace, but only while no other partition has any. After it the response is
+empty, as in Kafka, unless the store has failed for that partition.
 
 A request may yield to the event loop between partitions, but never between validating and reading one. If a partition
 changes after it was read, the request rereads instead of parking; if it is answered, the partition stays dirty."""
@@ -27,7 +28,6 @@ from odradek.node.dataplane.fetch_reader import (
     FIRST_WITH_REPLICA_STATE,
     FIRST_WITH_TOPIC_IDS,
     REMOTE_BYTES_MAX,
-    REMOTE_LOADS_MAX,
     FetchParams,
     FetchReader,
     PartitionRead,
@@ -334,8 +334,10 @@ class FetchOperation(FetchParams):
         found = _ReadPass(min(self.request.max_bytes, self._fetches.bytes_max))
         self.copy_room = self.copied_bytes_max
         self.remote_room = REMOTE_BYTES_MAX
-        self.remote_loads_left = REMOTE_LOADS_MAX
         yield from self._read_partitions(found)
+        if self.load_plan is not None:
+            self.load_plan.begin_loads()
+            self.load_plan = None
         # One unknown topic among others does not end the wait, or its client would poll in a busy loop.
         is_all_unknown = found.unknown == len(self._watch.session.partitions if self._watch else self._asked)
         has_enough = found.must_answer or found.size >= self.request.min_bytes
@@ -366,7 +368,7 @@ class FetchOperation(FetchParams):
             if unchanged and (read := unchanged.get(asked.partition)) and read.asked is asked:
                 found.reads.append(read)
                 continue
-            if found.room <= 0 and (found.is_cold or (found.size and self._is_incremental)):
+            if found.room <= 0 and self._may_skip_rest(found):
                 break  # the rest stays dirty, and comes first in the next answer
             if found.is_full and asked.is_reported:
                 continue  # stays dirty; a follower's new position is read, as it may move the high watermark
@@ -377,6 +379,10 @@ class FetchOperation(FetchParams):
             if read is not None and read.behind_gap >= 0:
                 read = yield from self._read_behind_gap(found, read)
             self._on_read(found, asked, read)
+
+    def _may_skip_rest(self, found: _ReadPass) -> bool:
+        """Whether a pass without room may end. A plan for tiered storage has to see all partitions."""
+        return self.load_plan is None and (found.is_cold or (found.size > 0 and self._is_incremental))
 
     def _read_behind_gap(self, found: _ReadPass, first: PartitionRead) -> Steps[PartitionRead | None]:
         """Read on while a partition returns only the empty batches that compaction leaves."""

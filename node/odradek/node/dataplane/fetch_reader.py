@@ -39,6 +39,7 @@ from odradek.storage.partition.fetch_reads import aborted_transactions, check_re
 from odradek.storage.partition.partition_log import PartitionLog
 
 if TYPE_CHECKING:
+    from odradek.node.tiers.load_plan import LoadPlan
     from odradek.node.tiers.reads import RemoteReads
 
 READ_COMMITTED: Final = 1
@@ -51,10 +52,6 @@ DISK_WAITS_MAX: Final = 4
 """The most times a Fetch waits for the page cache, which may evict its records again. Then it does a blocking read."""
 REMOTE_BYTES_MAX: Final = 16 << 20
 """The most bytes of tiered records in one response. Unlike local ones, they stay in memory until they are sent."""
-REMOTE_LOADS_MAX: Final = 32
-"""The most partitions for which one Fetch awaits tiered records. That is twice as many blocks as fill a response.
-
-A consumer of a thousand partitions would otherwise load far more with each Fetch than the cache can keep for it."""
 _NONE: Final = ErrorCode.NONE
 
 
@@ -80,8 +77,9 @@ class FetchParams:
     disk_waits_left: int = DISK_WAITS_MAX
     skips_cold: bool = False
     remote_room: int = REMOTE_BYTES_MAX
-    """How many more bytes of tiered records the response may get. 0 once it has had no room for a batch."""
-    remote_loads_left: int = REMOTE_LOADS_MAX
+    """How many more bytes of tiered records the response may get."""
+    load_plan: LoadPlan | None = None
+    """What the present pass needs from tiered storage, once it has met such a partition."""
     has_remote_error: bool = False
     view_waiters: ViewWaiters | None = None
     """Where the request waits for `__consumer_offsets` to change, if it reads that."""
@@ -121,7 +119,7 @@ class PartitionRead:
     keeps_waiting: bool = False
     """Whether the error does not end the request's wait, because the client would get it again at once."""
     is_loading: bool = False
-    """Whether the records are on their way from tiered storage. The partition's watchers are woken when they arrive."""
+    """Whether the records have yet to come from tiered storage. The request is woken when it can go on."""
 
 
 class FetchReader:
@@ -330,15 +328,16 @@ class FetchReader:
         if not 0 <= limit <= room:
             limit = max(0, min(limit, room))
         may_exceed_limit = is_first and room != NO_RECORDS
+        is_follower = fetch.replica_id >= 0
+        log = partition.log
+        if offset < log.offsets.log_start and log.config.remote_storage_enable and not is_follower:
+            # Also without room, because the request's plan must know which blocks are kept for it.
+            return self._remote_records(fetch, read, partition, limit, may_exceed_limit, offset)
         if not (limit or may_exceed_limit):
             return read
-        is_follower = fetch.replica_id >= 0
         throttle = self._replication.throttle
         if is_follower and throttle.is_set and not throttle.may_send(partition, fetch.replica_id):
             return read
-        log = partition.log
-        if offset < log.offsets.log_start and log.config.remote_storage_enable and not is_follower:
-            return self._remote_records(fetch, read, partition, limit, may_exceed_limit, offset)
         if log.local is None:  # `read` has tried to load it
             return PartitionRead(read.asked, ErrorCode.KAFKA_STORAGE_ERROR)
         end = read.end_offset
@@ -370,26 +369,20 @@ class FetchReader:
         may_exceed_limit: bool,
         offset: int,
     ) -> PartitionRead:
-        """Add records from below the local log start to a consumer's read, or begin to load them."""
+        """Add records from below the local log start to a consumer's read, or note that they have to be loaded."""
         assert self.remote is not None, f"{partition} is tiered, so this broker has started with a store"
-        if fetch.remote_room <= 0 or not fetch.remote_loads_left:
-            return read
-        limit = min(limit, fetch.remote_room)
-        found = self.remote.read(partition, offset, limit, read.end_offset, may_exceed_limit)
+        plan = fetch.load_plan = fetch.load_plan or self.remote.new_plan()
+        limit = max(0, min(limit, fetch.remote_room))
+        found = self.remote.read(plan, partition, offset, limit, read.end_offset, may_exceed_limit)
         if found is None:
-            fetch.remote_loads_left -= 1
-            if fetch.skips_cold:
+            if fetch.skips_cold and self.remote.is_failing(partition):
                 return PartitionRead(read.asked, ErrorCode.KAFKA_STORAGE_ERROR)
-            read.is_loading = True
+            read.is_loading = not fetch.skips_cold
             return read
         if isinstance(found, ErrorCode):
             fetch.has_remote_error = True
             return PartitionRead(read.asked, found, keeps_waiting=True)
         if not found.records:
-            # The batch does not fit, and further loads would displace what the next response needs.
-            fetch.remote_loads_left -= 1
-            if limit < read.asked.wanted.partition_max_bytes:  # it is the response that is full
-                fetch.remote_room = 0
             return read
         if len(found.records) == HEADER_SIZE and found.end_offset < read.end_offset:
             read.behind_gap = found.end_offset

@@ -2,7 +2,7 @@
 
 A search by time narrows by the rows of the metadata, then by one trailer, and reads one block. It goes through the
 objects below the local log start, and then through the local log. If that start passes it meanwhile, it goes on with
-the objects that have been added.
+the objects that have been added. `search_results` remembers what was found in each object.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.replicas import Replicas
 from odradek.node.tiers.cache import PartCache
 from odradek.node.tiers.object_format import Block, BlockPlace, Trailer
+from odradek.node.tiers.search_results import SearchResults, UnreadablePartError
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import NO_TIMESTAMP, BatchHeader, InvalidBatchError, Record, record_runs
 from odradek.storage.partition import timestamps
@@ -28,45 +29,56 @@ T = TypeVar("T")
 _OBJECTS_PER_STEP: Final = 256
 
 
-class _UnreadableError(Exception):
-    """A part of an object cannot be loaded."""
-
-    def __init__(self, error: ErrorCode) -> None:
-        super().__init__(error.name)
-        self.error = error
-
-
 class TierSearch(LogSearch):
     """The searches in one partition that this broker leads."""
 
-    def __init__(self, partition: LocalPartition, replicas: Replicas, cache: PartCache) -> None:
+    def __init__(
+        self, partition: LocalPartition, replicas: Replicas, cache: PartCache, results: SearchResults
+    ) -> None:
         super().__init__(partition.log)
         self._partition = partition
         self._key = partition.topic_id, partition.index
         self._replicas = replicas
         self._cache = cache
+        self._results = results
 
     def timestamp(self, timestamp: int) -> Steps[Found]:
         """The first record whose timestamp is `timestamp` (ms) or later; None if there is none."""
+
+        def in_object(remote: RemoteObject, start: int) -> Steps[TimestampOffset | None]:
+            if remote.max_timestamp < timestamp:
+                return None
+            search = self._find_timestamp(remote, start, timestamp)
+            return (yield from self._results.once((remote.token, "timestamp", start, timestamp), search))
+
         return self._first_match(
             0,
-            lambda remote, start: self._find_timestamp(remote, start, timestamp),
+            in_object,
             lambda start: timestamps.search_timestamp(self._log, timestamp),
         )
 
     def unread(self, offset: int, end_offset: int) -> Steps[Found]:
         """The first record in [offset, end_offset) that is neither a marker nor aborted; None if there is none."""
+
+        def in_object(remote: RemoteObject, start: int) -> Steps[TimestampOffset | None]:
+            return self._results.once((remote.token, "unread", start), self._find_unread(remote, start))
+
         return self._first_match(
             offset,
-            self._find_unread,
+            in_object,
             lambda start: timestamps.search_unread(self._log, start, end_offset),
         )
 
     def batch(self, offset: int, *, is_largest: bool) -> Steps[Found]:
         """The first or the largest timestamp of the batch that holds `offset`."""
+
+        def in_object(remote: RemoteObject, start: int) -> Steps[TimestampOffset]:
+            search = self._find_batch(remote, start, is_largest)
+            return self._results.once((remote.token, "batch", start, is_largest), search)
+
         return self._first_match(
             offset,
-            lambda remote, start: self._find_batch(remote, start, is_largest),
+            in_object,
             lambda start: timestamps.search_batch(self._log, start, is_largest=is_largest),
         )
 
@@ -78,7 +90,7 @@ class TierSearch(LogSearch):
         # This comes second, so that it includes the objects whose segments were deleted during the local search.
         try:
             largest = yield from self._largest_remote(NO_TIMESTAMP if local is None else local.timestamp)
-        except _UnreadableError as unreadable:
+        except UnreadablePartError as unreadable:
             return unreadable.error
         return local if largest == NO_TIMESTAMP else (yield from self.timestamp(largest))
 
@@ -95,7 +107,7 @@ class TierSearch(LogSearch):
             for count, remote in enumerate(self._objects(start, local_start), 1):
                 try:
                     found = yield from in_object(remote, max(start, remote.base_offset))
-                except _UnreadableError as unreadable:
+                except UnreadablePartError as unreadable:
                     return unreadable.error
                 if found is not None:
                     return found
@@ -116,8 +128,6 @@ class TierSearch(LogSearch):
     def _find_timestamp(
         self, remote: RemoteObject, start: int, timestamp: int
     ) -> Steps[TimestampOffset | None]:
-        if remote.max_timestamp < timestamp:
-            return None
         for place in (yield from self._places(remote, start)):
             if place.max_timestamp < timestamp:
                 continue
@@ -160,7 +170,8 @@ class TierSearch(LogSearch):
             if remote.base_offset >= start:
                 largest = max(largest, remote.max_timestamp)
             elif remote.max_timestamp >= at_least:
-                largest = yield from self._largest_from(remote, start)
+                search = self._largest_from(remote, start)
+                largest = yield from self._results.once((remote.token, "largest", start), search)
             if not count % _OBJECTS_PER_STEP:
                 yield
         return largest if largest >= at_least else NO_TIMESTAMP
@@ -195,7 +206,7 @@ def _loaded(ask: Callable[[], T | ErrorCode | Wait]) -> Steps[T]:
     while isinstance(found := ask(), Wait):
         yield found
     if isinstance(found, ErrorCode):
-        raise _UnreadableError(found)
+        raise UnreadablePartError(found)
     return found
 
 
@@ -225,4 +236,4 @@ def _records(header: BatchHeader, batch: memoryview) -> Iterator[list[Record]]:
     try:
         yield from record_runs(batch)
     except InvalidBatchError:
-        raise _UnreadableError(ErrorCode.CORRUPT_MESSAGE) from None
+        raise UnreadablePartError(ErrorCode.CORRUPT_MESSAGE) from None

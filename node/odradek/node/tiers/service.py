@@ -29,6 +29,7 @@ from odradek.node.tiers.reads import RemoteReads
 from odradek.node.tiers.retention import RetentionRule, expired_end, freed_end
 from odradek.node.tiers.row_changes import RowChangeError, RowChanges
 from odradek.node.tiers.search import TierSearch
+from odradek.node.tiers.search_results import SearchResults
 from odradek.node.tiers.stale_leaders import StaleLeaders
 from odradek.node.tiers.status import leader_status
 from odradek.node.tiers.store_reader import StoreReader
@@ -56,6 +57,7 @@ class TierService:
         self.reader = StoreReader(ports)
         self.cache = PartCache(ports, self.reader)
         self.reads = RemoteReads(ports.replicas, self.cache)
+        self._search_results = SearchResults(self.cache.bytes_max)
         self.uploads = Uploads(ports, self._rows)
         self.stale_leaders = StaleLeaders(ports)
         self.deletion = ObjectDeletion(ports, self._rows)
@@ -74,6 +76,7 @@ class TierService:
         self.stale_leaders.stop()
         self.deletion.stop()
         self._lost.stop()
+        self._search_results.stop()
         self.cache.stop()
         self.store.close()
 
@@ -85,7 +88,7 @@ class TierService:
         return self._marked_store.problem or self.reader.problem
 
     def search(self, partition: LocalPartition) -> TierSearch:
-        return TierSearch(partition, self._replicas, self.cache)
+        return TierSearch(partition, self._replicas, self.cache, self._search_results)
 
     def report(self, topic_ids: set[bytes]) -> Steps[ReportTiersResponse]:
         """Describe the partitions of these topics that are led here, and the lost objects that are known here."""

@@ -25,6 +25,7 @@ from odradek.node.calls.partition_requests import (
     fetch_within_limit,
     limit_searches,
 )
+from odradek.node.dataplane.fetch import DISK_GRACE_MS
 from odradek.node.dataplane.fetch_reader import FIRST_WITH_TOPIC_IDS
 from odradek.node.gateway.browse.cursor import PageCursor
 from odradek.node.metadata.image import TopicImage
@@ -142,7 +143,11 @@ class Leaders:
         request.include_outcomes = True
         try:
             async with self._turn(leader, request, may_need_store=self._is_tiered):
-                await use(_answers(offsets, await fetch_within_limit(ask, request, claim, _FETCHED_COPIES)))
+                late_s = after(DISK_GRACE_MS / 1000)
+                answers = _answers(offsets, await fetch_within_limit(ask, request, claim, _FETCHED_COPIES))
+                if self._is_tiered and after(0) >= late_s:
+                    _name_slow_store(answers)
+                await use(answers)
         except NoAnswerError:
             await use(_answers(offsets, _NO_ANSWER))
         finally:
@@ -209,6 +214,13 @@ class Leaders:
             return settled(self._router.handle_locally(self._context, request, version))
         deadline = min(after(timeout_s), self.give_up_s)
         return self._router.attempt(self._context, request, deadline, to=leader, version=version)
+
+
+def _name_slow_store(answers: Answers) -> None:
+    """Give an error to the partitions of a Fetch that has waited in vain. An empty page would pass for no records."""
+    if not any(answer.records for _, answer in answers):
+        for _, answer in answers:
+            answer.error_code = answer.error_code or ErrorCode.KAFKA_STORAGE_ERROR
 
 
 def _answers(cursors: Iterable[PageCursor], response: FetchResponse) -> Answers:
