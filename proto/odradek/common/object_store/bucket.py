@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-_SLOW_UPLOAD_BYTES: Final = 512 * 1024
+_SLOW_UPLOAD_BYTES: Final = 256 * 1024
 """What an upload sends in the time of one silence, on a slow link that it shares with others and their repetitions."""
 _NO_CHECKSUMS_S: Final = 3600.0
 """For how long uploads have no checksum after the server has refused it."""
@@ -227,7 +227,7 @@ class Bucket:
             client = self._clients.for_files(silence_s, with_checksum=with_checksum)
             return client.put_async(name, data, mode=mode, use_multipart=False)
 
-        if extensions := round(len(data) / _SLOW_UPLOAD_BYTES):
+        if extensions := len(data) // _SLOW_UPLOAD_BYTES:
             patient = partial(send, call.upload_silence_s(extensions))
             brief = partial(send, call.upload_silence_s(0))
             before_repeat = partial(self._retries.before_repeat, call)

@@ -42,6 +42,8 @@ class S3Call:
     """Counts those that may pass. After any of them, a write may have taken effect or may still do so."""
     timeouts: int = 0
     until_s: float = 0.0
+    was_doubled: bool = False
+    """Whether an upload was repeated beside its first attempt. The timeout of that attempt then ends the call."""
 
     @property
     def silence_s(self) -> float:
@@ -92,13 +94,14 @@ class S3Retries:
             else:
                 self._had_credentials = True
                 return result
-            if not failure.may_pass:
+            if not failure.may_pass or (call.was_doubled and failure.cause is S3Cause.TIMEOUT):
                 raise failure
             self._pause(call, failure)
 
     def before_repeat(self, call: S3Call) -> None:
         """Count an upload as failed that still runs, and is about to be sent again. Raises S3FailureError."""
         call.failures += 1
+        call.was_doubled = True
         if self._closed.done():
             raise S3FailureError(S3Cause.UNAVAILABLE, "the command has ended")
         try:

@@ -111,6 +111,14 @@ def test_a_large_upload_is_not_repeated_after_its_check_has_failed(s3, monkeypat
     assert len(s3.requests) <= 1
 
 
+@pytest.mark.ci
+def test_a_large_upload_to_a_store_that_hangs_ends_with_its_first_attempt(s3, monkeypatch):
+    monkeypatch.setattr(s3_retries, "SILENCE_S", 0.1)
+    s3.fault = lambda _: "hang"
+    with pytest.raises(StoreUnavailableError, match="timed out: "):
+        open_store(LOCATION).write("a", bytes(2 << 20))
+
+
 def test_an_upload_has_a_checksum_unless_that_is_turned_off(s3, monkeypatch):
     sent = []
     s3.fault = lambda one: sent.append(one.headers["x-amz-checksum-sha256"])
