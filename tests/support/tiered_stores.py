@@ -38,6 +38,8 @@ class WatchedStores:
 
     def __init__(self, monkeypatch):
         self.is_away = False
+        self.refused = {}
+        """The errors for the reads of some objects, by the last part of their names."""
         self.slow_reads = 0
         """So many of the next reads take longer than a Fetch waits."""
         self.before_write = lambda: asyncio.sleep(0)
@@ -46,6 +48,8 @@ class WatchedStores:
 
         async def watched_read(*arguments):
             self._check()
+            if error := self.refused.get(arguments[1].rpartition("/")[2]):
+                raise error("the store refuses")
             if self.slow_reads:
                 self.slow_reads -= 1
                 await asyncio.sleep(0.7)

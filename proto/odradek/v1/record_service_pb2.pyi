@@ -287,7 +287,7 @@ class Release(_message.Message):
     def __init__(self, generation: _Optional[int] = ...) -> None: ...
 
 class ConsumeResponse(_message.Message):
-    __slots__ = ("records", "assigned", "revoking", "committed", "seeked", "reset", "transacted")
+    __slots__ = ("records", "assigned", "revoking", "committed", "seeked", "reset", "transacted", "stalled")
     RECORDS_FIELD_NUMBER: _ClassVar[int]
     ASSIGNED_FIELD_NUMBER: _ClassVar[int]
     REVOKING_FIELD_NUMBER: _ClassVar[int]
@@ -295,6 +295,7 @@ class ConsumeResponse(_message.Message):
     SEEKED_FIELD_NUMBER: _ClassVar[int]
     RESET_FIELD_NUMBER: _ClassVar[int]
     TRANSACTED_FIELD_NUMBER: _ClassVar[int]
+    STALLED_FIELD_NUMBER: _ClassVar[int]
     records: Records
     assigned: Assigned
     revoking: Revoking
@@ -302,7 +303,8 @@ class ConsumeResponse(_message.Message):
     seeked: Seeked
     reset: Reset
     transacted: Transacted
-    def __init__(self, records: _Optional[_Union[Records, _Mapping]] = ..., assigned: _Optional[_Union[Assigned, _Mapping]] = ..., revoking: _Optional[_Union[Revoking, _Mapping]] = ..., committed: _Optional[_Union[Committed, _Mapping]] = ..., seeked: _Optional[_Union[Seeked, _Mapping]] = ..., reset: _Optional[_Union[Reset, _Mapping]] = ..., transacted: _Optional[_Union[Transacted, _Mapping]] = ...) -> None: ...
+    stalled: Stalled
+    def __init__(self, records: _Optional[_Union[Records, _Mapping]] = ..., assigned: _Optional[_Union[Assigned, _Mapping]] = ..., revoking: _Optional[_Union[Revoking, _Mapping]] = ..., committed: _Optional[_Union[Committed, _Mapping]] = ..., seeked: _Optional[_Union[Seeked, _Mapping]] = ..., reset: _Optional[_Union[Reset, _Mapping]] = ..., transacted: _Optional[_Union[Transacted, _Mapping]] = ..., stalled: _Optional[_Union[Stalled, _Mapping]] = ...) -> None: ...
 
 class Records(_message.Message):
     __slots__ = ("partitions", "skipped")
@@ -414,6 +416,12 @@ class Reset(_message.Message):
     partition: int
     offset: int
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ...) -> None: ...
+
+class Stalled(_message.Message):
+    __slots__ = ("partitions",)
+    PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    partitions: _containers.RepeatedCompositeFieldContainer[_record_pb2.TopicPartitionOffset]
+    def __init__(self, partitions: _Optional[_Iterable[_Union[_record_pb2.TopicPartitionOffset, _Mapping]]] = ...) -> None: ...
 
 class ReadRecordsRequest(_message.Message):
     def _response(self) -> ReadRecordsResponse: ...

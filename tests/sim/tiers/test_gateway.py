@@ -133,6 +133,17 @@ def test_a_stream_that_cannot_find_its_time_ends_with_a_retriable_error(clients,
         consume(clients, topic, at_time(clients, 3), seconds=25)
 
 
+@both_leaders
+@pytest.mark.parametrize("error", [OSError, None])
+def test_a_stream_is_told_once_of_a_partition_that_waits_for_the_store(clients, store, topic, error):
+    store.fail(25, error)
+    starts = [{"topic": name, "position": {"offset": 1}} for name in (topic, "plain")]
+    with patch("tests.sim.guards.clients._STREAM_S", 45):
+        responses = clients.grpc("Consume", {"assign": {"partitions": starts}, "credit": 100})
+    assert [(one.topic, one.offset) for each in responses for one in each.stalled.partitions] == [(topic, 1)]
+    assert sum(len(part.records) for each in responses for part in each.records.partitions) == 2 * (COUNT - 1)
+
+
 def test_a_stream_stops_soon_at_a_lost_object(clients, store):
     store.fail(10, FileNotFoundError)
     with pytest.raises(Refused, match=r"CORRUPT_MESSAGE.*offset 0 cannot be read"):

@@ -21,9 +21,11 @@ from odradek.client.consumer.config import ConsumerConfig
 from odradek.client.consumer.state import ConsumerState
 from odradek.client.errors import OdradekError, unavailable
 from odradek.client.runtime.event_loop import steady_ms
+from odradek.client.unreadable import NO_ANSWER, UnreadableRanges
 from odradek.common.addresses import format_address
 from odradek.v1 import log_service_pb2 as log_pb
 from odradek.v1 import record_service_pb2 as pb
+from odradek.v1 import topic_service_pb2 as topic_pb
 
 if TYPE_CHECKING:
     from odradek.client.connection.node_link import Stream
@@ -39,6 +41,7 @@ RETRIES_MAX: Final = 5
 CREATION_S: Final = 2.0
 """How long to wait before warning of a missing topic: the producer that creates it often starts a moment later."""
 _LOOK_UP_TIMEOUT_MS: Final = 5_000
+_STALLS_NAMED_MAX: Final = 5
 _EXPIRED: Final = "the login has expired"
 """The error message with which a node ends a stream when the client's credentials expire."""
 _EXPIRIES_MAX: Final = 8
@@ -227,7 +230,7 @@ class ReconnectingStream(ABC, Generic[ResponseT]):
                 if writer is None:
                     writer = asyncio.get_running_loop().create_task(self._write(stream))
                     self._on_answered(address, response)
-                self._state.on_response(response)
+                self._on_response(response)
                 self.wake()
                 self._on_change()
             self._is_finished = True
@@ -246,6 +249,9 @@ class ReconnectingStream(ABC, Generic[ResponseT]):
             if writer is not None:
                 writer.cancel()
             stream.cancel()
+
+    def _on_response(self, response: ResponseT) -> None:
+        self._state.on_response(response)
 
     def _on_cluster_replaced(self) -> None:
         """Retry as a new consumer would. Positions and receipts name topic ids, so none holds in the new cluster."""
@@ -308,6 +314,7 @@ class ConsumeStream(ReconnectingStream[pb.ConsumeResponse]):
         super().__init__(connection, CONSUME, state, on_change)
         self._config = config
         self._has_warned = False
+        self._explaining: set[asyncio.Task[None]] = set()
 
     @property
     def reader_name(self) -> str:
@@ -316,6 +323,32 @@ class ConsumeStream(ReconnectingStream[pb.ConsumeResponse]):
     @property
     def topics(self) -> Sequence[str]:
         return self._config.topics or sorted({topic for topic, _ in self._config.partitions or ()})
+
+    async def close(self) -> None:
+        try:
+            await super().close()
+        finally:
+            for task in self._explaining:
+                task.cancel()
+
+    def _on_response(self, response: pb.ConsumeResponse) -> None:
+        self._state.on_response(response)
+        if response.stalled.partitions:
+            task = asyncio.get_running_loop().create_task(self._warn_of(response.stalled))
+            self._explaining.add(task)
+            task.add_done_callback(self._explaining.discard)
+
+    async def _warn_of(self, stalled: pb.Stalled) -> None:
+        async def send(request: topic_pb.ListPartitionsRequest) -> topic_pb.ListPartitionsResponse:
+            return await self.connection.call(rpc_of(type(request)), request, timeout_ms=_LOOK_UP_TIMEOUT_MS)
+
+        named = stalled.partitions[:_STALLS_NAMED_MAX]
+        ranges = {name: await UnreadableRanges.look_up(send, name) for name in {one.topic for one in named}}
+        for one in named:
+            cause = ranges[one.topic].cause(one.partition, one.offset) or NO_ANSWER
+            log.warning("%s/%d waits at offset %d: %s", one.topic, one.partition, one.offset, cause)
+        if len(stalled.partitions) > len(named):
+            log.warning("further partitions wait for tiered storage")
 
     def _must_finish(self) -> bool:
         """Acknowledgements get one attempt at each node, so that `close` does not wait for a cluster that is down."""

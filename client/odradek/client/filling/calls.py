@@ -19,6 +19,8 @@ from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_UNCOMMITTED
 T = TypeVar("T")
 Progress = Callable[[int, int], None]
 """Is told the work that is done, and all work."""
+OnUnread = Callable[[int, OdradekError, float], Awaitable[None]]
+"""Is told the offset of a Fetch whose leader cannot read it, the error, and the seconds since the first attempt."""
 
 PARALLEL_MAX: Final = 8
 PATIENCE_S: Final = 60.0
@@ -27,6 +29,7 @@ _ATTEMPT_MS: Final = 30_000
 _LAG_S: Final = 5.0
 """For how long a leader may not know a partition that another node has named."""
 _STORAGE_ERROR: Final = "KAFKA_STORAGE_ERROR"
+_OF_RECORDS: Final = (_STORAGE_ERROR, "CORRUPT_MESSAGE")
 
 
 class Calls:
@@ -94,11 +97,15 @@ class Calls:
 
         return await self._repeat(attempt)
 
-    async def send_to_leader(self, topic: str, index: int, request: GrpcRequest[ResponseT]) -> ResponseT:
+    async def send_to_leader(
+        self, topic: str, index: int, request: GrpcRequest[ResponseT], on_unread: OnUnread | None = None
+    ) -> ResponseT:
         """Like `send`. The error of a Fetch's only partition counts as that of the call.
 
-        A Fetch comes back empty only at the end of the log, so no caller takes a slow bucket for missing records."""
-        known_by = asyncio.get_running_loop().time() + _LAG_S
+        A Fetch comes back empty only at the end of the log, so no caller takes a slow bucket for missing records.
+        `on_unread` may end the repetitions with an exception."""
+        now_s = asyncio.get_running_loop().time
+        began_s = now_s()
 
         async def attempt() -> ResponseT:
             try:
@@ -109,7 +116,9 @@ class Calls:
             except OdradekError as error:
                 is_listed = self._leaders.pop(topic, None) is not None
                 if error.reason == "UNKNOWN_TOPIC_OR_PARTITION":
-                    error.is_retriable = is_listed and asyncio.get_running_loop().time() < known_by
+                    error.is_retriable = is_listed and now_s() < began_s + _LAG_S
+                if on_unread and isinstance(request, log_pb.FetchRequest) and error.reason in _OF_RECORDS:
+                    await on_unread(request.partitions[0].offset, error, now_s() - began_s)
                 error.message = f"{topic}/{index}: {error.message}"
                 raise
 

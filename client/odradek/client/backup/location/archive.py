@@ -86,7 +86,7 @@ class Backup(NamedTuple):
 
     @property
     def missing_topics(self) -> list[str]:
-        """The topics that were offline, or changed faster than they were copied."""
+        """The topics that were offline or unreadable, or changed faster than they were copied."""
         return [topic.name for topic in self.manifest.snapshot.offline_topics]
 
     def checked(self, sizes: Mapping[str, int]) -> Backup:

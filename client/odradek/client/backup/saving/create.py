@@ -3,7 +3,7 @@
 While the records are copied, compaction and retention may remove some that the snapshot needs: a key's value whose
 successor came after the snapshot, or records that a group had not read yet. So a pass that meets a gap is followed by a
 new snapshot and a further pass. That has only the newest records to copy, and ends before they are touched. A topic
-that has a gap even in the last pass is left out, like one that is offline.
+that has a gap even in the last pass is left out, like one that is offline. So are the `unreadable_topics`.
 
 An AMQP queue deletes its finished messages all the time, also behind unfinished ones. Those that go within
 `FINISHED_STAY_S` of the snapshot were finished before it, and are skipped. Later ones may have results that the
@@ -23,6 +23,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import takewhile
 from typing import Final
 
@@ -46,11 +47,13 @@ from odradek.client.backup.saving.fetching import fetch, fetch_chunk
 from odradek.client.backup.saving.packing import ChunkWriter, as_new_copy, checksum
 from odradek.client.backup.saving.scrubbing import Scrubber
 from odradek.client.backup.saving.trims import note_trims
+from odradek.client.backup.saving.unreadable_topics import TopicLeftOutError, UnreadableTopics
 from odradek.client.backup.snapshots import queue_topics, topic_ids
 from odradek.client.errors import OdradekError, UnknownTopicError
-from odradek.client.filling.calls import Calls, Progress, for_each
+from odradek.client.filling.calls import Calls, OnUnread, Progress, for_each
 from odradek.client.filling.restore_id import RESTORE_ID, is_migrating
 from odradek.client.text.wording import few
+from odradek.client.unreadable import UnreadableRanges
 from odradek.proto.kafka.record_batch import compute_crc, iter_headers
 from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.proto.standby import is_standby
@@ -198,7 +201,7 @@ async def copy_cluster(
     warn: Callable[[str], object],
 ) -> BackupManifest:
     """Store the records of this snapshot or a later one, and return the manifest for them."""
-    copier = _Copier(calls, writer, inventory, progress, is_full=is_full)
+    copier = _Copier(calls, writer, inventory, progress, UnreadableTopics(calls, warn), is_full=is_full)
     wanted = topic_ids(snapshot.topics)
     for source in inventory.sources:  # a topic that was offline continues from the last backup that has it
         copier.continue_from(source.manifest, wanted, snapshot)
@@ -229,19 +232,21 @@ async def _copy_all(
         }
         # Fetch names topics by name, so it may have read the successor of one that is deleted.
         alive = topic_ids(following.topics, following.offline_topics)
-        disturbed &= alive
+        disturbed &= alive - copier.unreadable.ids
         if not disturbed or not passes_left:
             break
         snapshot = await _usable(calls, following, snapshot.offline_topics)
+    left_out = disturbed | (copier.unreadable.ids & alive)
     for topic in snapshot.topics:
         if topic.topic_id in disturbed:
             warn(
                 f"compaction or retention removes records of {topic.name} faster than they are copied, or its leaders"
                 " keep changing: raise its min.compaction.lag.ms or its retention"
             )
+        if topic.topic_id in left_out:
             del topic.partitions[:]
             snapshot.offline_topics.append(topic)
-    return await copier.finish(snapshot, alive - disturbed)
+    return await copier.finish(snapshot, alive - left_out)
 
 
 async def _later_snapshot(calls: Calls, earlier: ClusterSnapshot) -> ClusterSnapshot:
@@ -268,6 +273,10 @@ async def _usable(
     return snapshot
 
 
+def _is_tiered(topic: TopicSnapshot) -> bool:
+    return topic.configs.get("remote.storage.enable", "").strip().lower() == "true"
+
+
 def _without_small_end(chunks: list[BackupChunk]) -> list[BackupChunk]:
     small = chunks[-_SMALL_CHUNKS_MAX:]
     if len(small) == _SMALL_CHUNKS_MAX and sum(one.size_bytes for one in small) < CHUNK_BYTES:
@@ -279,8 +288,16 @@ class _Copier:
     """Brings the archive's copy of each partition up to a snapshot."""
 
     def __init__(
-        self, calls: Calls, writer: ChunkWriter, inventory: Inventory, progress: Progress, *, is_full: bool
+        self,
+        calls: Calls,
+        writer: ChunkWriter,
+        inventory: Inventory,
+        progress: Progress,
+        unreadable: UnreadableTopics,
+        *,
+        is_full: bool,
     ) -> None:
+        self.unreadable = unreadable
         self._calls = calls
         self._writer = writer
         self._inventory = inventory
@@ -345,18 +362,49 @@ class _Copier:
 
         async def copy_one(item: tuple[TopicSnapshot, int]) -> None:
             try:
+                self.unreadable.raise_if_left_out(item[0])
                 if item[0].name in queues:
                     is_whole = await self._copy_amqp_queue(*item, warn, is_last=is_last)
                 else:
                     is_whole = await self._copy_partition(*item)
             except UnknownTopicError:
                 is_whole = False
+            except TopicLeftOutError:
+                return
             if not is_whole:
                 disturbed.add(item[0].topic_id)
 
         await self._calls.learn_leaders({topic.name for topic, _ in work})
-        await for_each(work, copy_one, CHUNKS_AT_ONCE)
+        tiered = [item for item in work if _is_tiered(item[0])]
+        # The others come first, so that compaction and retention get no time while the store is waited for.
+        await for_each((item for item in work if not _is_tiered(item[0])), copy_one, CHUNKS_AT_ONCE)
+        await for_each({topic.name: topic for topic, _ in tiered}.values(), self._try_unreadable)
+        await for_each(tiered, copy_one, CHUNKS_AT_ONCE)
         return disturbed
+
+    async def _try_unreadable(self, topic: TopicSnapshot) -> None:
+        """Fetch the needed offsets that are known to be unreadable. Each backup would copy all before them in vain."""
+        ranges = await UnreadableRanges.look_up(self._calls.send, topic.name)
+        with suppress(TopicLeftOutError, UnknownTopicError):
+            self.unreadable.raise_if_left_out(topic)
+            for index, partition in enumerate(topic.partitions):
+                start = max(self._copies[topic.topic_id, index].end_offset, partition.log_start_offset)
+                needed = (one for one in ranges.by_partition.get(index, ()) if one.end_offset > start)
+                if (lost := next(needed, None)) is not None:
+                    offset, on_unread = max(start, lost.start_offset), self._on_unread(topic, index)
+                    await fetch(
+                        self._calls,
+                        topic.name,
+                        index,
+                        offset,
+                        None,
+                        waits=True,
+                        max_bytes=1,
+                        on_unread=on_unread,
+                    )
+
+    def _on_unread(self, topic: TopicSnapshot, index: int) -> OnUnread | None:
+        return partial(self.unreadable.on_unread, topic, index) if _is_tiered(topic) else None
 
     async def _copy_amqp_queue(
         self, topic: TopicSnapshot, index: int, warn: Callable[[str], object], *, is_last: bool
@@ -390,7 +438,11 @@ class _Copier:
         """Fetch a partition up to the snapshot's end. Returns whether no record was missing."""
         copy = self._copies[topic.topic_id, index]
         partition = topic.partitions[index]
-        if copy.is_inherited and copy.chunks and not await self._is_continued(copy):
+        if (
+            copy.is_inherited
+            and copy.chunks
+            and not await self._is_continued(copy, self._on_unread(topic, index))
+        ):
             self._total += copy.end_offset - partition.log_start_offset
             copy.chunks = []
         is_compared = copy.is_inherited and copy.saved_log.leader_epoch == partition.leader_epoch
@@ -418,8 +470,12 @@ class _Copier:
         data = bytearray()
         is_whole = True
         empty_fetches = 0
+        on_unread = self._on_unread(topic, index)
         while True:
-            fetched = await fetch(self._calls, topic.name, index, offset, epoch, waits=offset < end)
+            self.unreadable.raise_if_left_out(topic)
+            fetched = await fetch(
+                self._calls, topic.name, index, offset, epoch, waits=offset < end, on_unread=on_unread
+            )
             if fetched is not None and fetched.HasField("diverging"):
                 copy.chunks = []
             if fetched is None or fetched.HasField("diverging") or empty_fetches == _EMPTY_FETCHES_MAX:
@@ -454,22 +510,29 @@ class _Copier:
                 return is_whole
             empty_fetches = 0 if offset > first else empty_fetches + 1
 
-    async def _is_continued(self, copy: _Copy) -> bool:
+    async def _is_continued(self, copy: _Copy, on_unread: OnUnread | None) -> bool:
         """Whether the leader's log has the end of the inherited chunks."""
         if copy.log.leader_run_id == copy.saved_log.leader_run_id:
-            return await self._has_last_batch(copy.chunks[-1])
+            return await self._has_last_batch(copy.chunks[-1], on_unread)
         compared = 0
         for chunk in reversed(self._settled.unfolded(copy.chunks)):
-            if await fetch_chunk(self._calls, chunk) is None:
+            if await fetch_chunk(self._calls, chunk, on_unread) is None:
                 return False
             if (compared := compared + chunk.size_bytes) >= _COMPARED_BYTES:
                 break
         return True
 
-    async def _has_last_batch(self, chunk: BackupChunk) -> bool:
+    async def _has_last_batch(self, chunk: BackupChunk, on_unread: OnUnread | None) -> bool:
         """Whether the leader has the chunk's last batch. A VM goes back to a snapshot with its processes."""
         fetched = await fetch(
-            self._calls, chunk.topic, chunk.partition, chunk.end_offset - 1, None, waits=True, max_bytes=1
+            self._calls,
+            chunk.topic,
+            chunk.partition,
+            chunk.end_offset - 1,
+            None,
+            waits=True,
+            max_bytes=1,
+            on_unread=on_unread,
         )
         saved = chunk.end_offset - 1, chunk.leader_epoch, chunk.last_batch_crc
         headers = [one for _, one in iter_headers(fetched.record_batches if fetched else b"")]

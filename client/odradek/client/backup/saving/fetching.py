@@ -6,7 +6,7 @@ from hashlib import sha256
 from typing import Final
 
 from odradek.client.errors import OdradekError
-from odradek.client.filling.calls import Calls
+from odradek.client.filling.calls import Calls, OnUnread
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.v1 import log_service_pb2 as log_pb
 from odradek.v1.backup_service_pb2 import BackupChunk
@@ -24,6 +24,7 @@ async def fetch(
     *,
     waits: bool,
     max_bytes: int = _FETCH_BYTES,
+    on_unread: OnUnread | None = None,
 ) -> log_pb.FetchedPartition | None:
     """Fetch from an offset, after a batch of leader epoch `epoch`. None if the log no longer has the offset."""
     request = log_pb.FetchRequest(
@@ -35,7 +36,7 @@ async def fetch(
         topic=topic, partition=index, offset=offset, max_bytes=max_bytes, last_fetched_epoch=epoch
     )
     try:
-        response = await calls.send_to_leader(topic, index, request)
+        response = await calls.send_to_leader(topic, index, request, on_unread)
     except OdradekError as error:
         if error.reason == "OFFSET_OUT_OF_RANGE":
             return None
@@ -43,12 +44,14 @@ async def fetch(
     return response.partitions[0]
 
 
-async def fetch_chunk(calls: Calls, chunk: BackupChunk) -> bytes | None:
+async def fetch_chunk(calls: Calls, chunk: BackupChunk, on_unread: OnUnread | None = None) -> bytes | None:
     """Return the content of a stored chunk, if the leader still has exactly that."""
     data = bytearray()
     offset = chunk.first_offset
     while len(data) < chunk.size_bytes:
-        fetched = await fetch(calls, chunk.topic, chunk.partition, offset, None, waits=True)
+        fetched = await fetch(
+            calls, chunk.topic, chunk.partition, offset, None, waits=True, on_unread=on_unread
+        )
         batches = fetched.record_batches if fetched else b""
         size = 0
         for position, header in iter_headers(batches):

@@ -62,7 +62,7 @@ async def _lacking_topic(archive: Archive, ids: list[str], backup: Backup, name:
 
     text = f"backup {backup.backup_id} has no topic {name}"
     if name in backup.missing_topics:
-        text += " (it changed too fast or was offline)"
+        text += " (it changed too fast, or was unreadable or offline)"
     newest = backup if backup.backup_id == ids[-1] else await archive.read(ids[-1], with_chunks=False)
     versions = (await earlier_versions(archive, ids, newest, [name])).get(name, [])
     if version := versions_in(newest, [name]).get(name):

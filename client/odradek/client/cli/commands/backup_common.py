@@ -118,6 +118,7 @@ def report_missing(backup: Backup) -> int:
     """Name the topics that a partial backup lacks, and return the exit code."""
     if names := ", ".join(backup.missing_topics):
         complain(
-            f"backup {backup.backup_id} is partial: it lacks the topics that changed too fast or were offline ({names})"
+            f"backup {backup.backup_id} is partial: it lacks the topics that changed too fast, or were"
+            f" unreadable or offline ({names})"
         )
     return exits.PARTLY if names else exits.OK

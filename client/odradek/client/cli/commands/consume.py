@@ -407,7 +407,10 @@ async def _print_records(
         if options.group and not assigned and idle >= _IDLE_POLLS_UNASSIGNED:
             return
         if idle >= _IDLE_POLLS:
-            missing = ", ".join(f"{tp.topic}/{tp.partition}" for tp in sorted(reading or ends))
+            missing = ", ".join(
+                f"{tp.topic}/{tp.partition}" + (f" at offset {consumer.position(tp)}" if reading else "")
+                for tp in sorted(reading or ends)
+            )
             raise exits.CommandError(
                 f"the output is incomplete: no records came for {_IDLE_POLLS * _POLL_MS // 1000} s from {missing}",
                 exits.UNREACHABLE,

@@ -27,6 +27,7 @@ from odradek.node.gateway.consume.membership import GroupMembership
 from odradek.node.gateway.consume.new_partitions import AddedPartitions
 from odradek.node.gateway.consume.positions import PositionFinder
 from odradek.node.gateway.consume.progress import ConsumeProgress, Progress
+from odradek.node.gateway.consume.stalls import StallWatch
 from odradek.node.gateway.consume.subscription import (
     UNKNOWN_POSITION,
     SeekPosition,
@@ -107,6 +108,8 @@ class StreamConsumer:
             memory, self._fetcher, self._positions, self._progress, self._commits, write, counts_bytes
         )
         self._write = self._delivery.write
+        self._is_asleep = False
+        self._watching: asyncio.Task[None] | None = None
 
     @property
     def is_static_member(self) -> bool:
@@ -211,6 +214,8 @@ class StreamConsumer:
         Call `close` afterwards. `waking` limits how many of the node's consumers wake in one event loop iteration.
         """
         self._waking = waking
+        stalls = StallWatch(self._controller, self._progress, self._is_waiting, self._tell)
+        self._watching = self._loop.create_task(stalls.run())
         await run(self._check_access())
         await run(self._new_partitions.note_first_topics())
         if self.subscription.assigned:
@@ -249,6 +254,8 @@ class StreamConsumer:
     async def close(self, reason: str, *, leaves: bool) -> bool:
         """Commit what is acknowledged, and leave the group if `leaves`. Returns whether the commit succeeded."""
         self._delivery.drop()
+        if self._watching is not None:
+            self._watching.cancel()
         if self._retry is not None:
             self._retry.cancel()
         is_committed = await self._commits.commit_all(is_last=True)
@@ -292,9 +299,18 @@ class StreamConsumer:
         if self._outbox:
             await self._write(self._outbox.popleft())
         else:
+            self._is_asleep = True
             await self._awake.wait()
+            self._is_asleep = False
             await self._waking.turn()
             self._awake.clear()
+
+    def _is_waiting(self) -> bool:
+        return self._is_asleep and self._delivery.has_credit
+
+    def _tell(self, event: pb.ConsumeResponse) -> None:
+        self._outbox.append(event)
+        self.wake()
 
     def _raise_failure(self) -> None:
         failure = self._failure or (None if self.membership is None else self.membership.failure)

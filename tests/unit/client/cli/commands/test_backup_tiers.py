@@ -3,6 +3,7 @@
 import asyncio
 import json
 import random
+import re
 import shutil
 import threading
 from contextlib import ExitStack
@@ -13,8 +14,13 @@ from tests.support.waiting import wait_until
 from tests.unit.client.cli.commands.backup_clients import producer, put, records, send
 from tests.unit.client.cli.commands.standby_sites import Sites, topic_of
 
+from odradek.client.backup.saving import create, unreadable_topics
+from odradek.client.cli import exits
+from odradek.client.cli.commands import consume
 from odradek.client.connection.cluster import ClusterConnection
 from odradek.client.filling import calls, partition
+from odradek.common.object_store.store import ArchivedFileError
+from odradek.node.gateway.consume import stalls
 from odradek.node.tiers.filling import WAITING_SEGMENTS_MAX
 
 pytestmark = pytest.mark.ci
@@ -150,17 +156,63 @@ def test_a_slow_store_causes_no_second_copy(sites, stores, restarts):
     sites.assert_same(sites.standby)
 
 
-def test_no_backup_is_made_while_the_store_is_away(sites, stores, monkeypatch):
+def test_a_backup_lacks_the_tiered_topics_while_the_store_is_away(sites, stores, monkeypatch):
     sites.write()
     first_bytes = sites.added_bytes()
     sites.write_history()
     stores.is_away = True
     with monkeypatch.context() as patches:
-        patches.setattr(calls, "PATIENCE_S", 0.2)
-        said = sites.run("backup create LOCATION", sites.source, None)
-    assert said.code and "events/0: its leader cannot read offset 19 (if it is in tiered storage" in said.err
+        patches.setattr(unreadable_topics, "AWAY_S", 0.2)
+        patches.setattr(unreadable_topics, "RETRY_S", 0.2)
+        said = sites.run("backup create LOCATION", sites.source, exits.PARTLY)
+    assert "events/0 stops at offset 19: its leader gets no records from tiered storage" in said.err
     stores.is_away = False
     assert sites.added_bytes() == first_bytes
+
+
+@pytest.mark.parametrize("error", [FileNotFoundError, PermissionError])
+def test_an_unreadable_object_costs_a_backup_only_its_topic(sites, stores, monkeypatch, error):
+    monkeypatch.setattr(create, "_COMPARED_BYTES", 1)
+    monkeypatch.setattr(unreadable_topics, "RETRY_S", 0.2)
+    sites.source.create_topic("plain", 1)
+    sites.write_history()
+    sites.save()
+    sites.write(2)
+    whole_id = sites.save()
+    put(sites.source, "plain", b"later")
+    name = sorted(sites.folder.glob("store-*/*/0/0*"))[2].name
+    sites.source.restart()  # which empties its cache
+    stores.refused = {name: error}
+    for _ in range(2):
+        said = sites.run("backup create LOCATION --full", sites.source, exits.PARTLY)
+        assert "events/0 stops at offset 4" in said.err and name in said.err
+    assert not sites.alone("backup", "prune", str(sites.location), "--keep", "1").code
+    sites.run("backup restore LOCATION --topic plain", sites.standby)
+    assert records(sites.standby, "plain") == records(sites.source, "plain") != []
+    assert whole_id in sites.run("backup restore LOCATION --topic events", sites.standby, exits.NOT_FOUND).err
+
+    sites.write(2)
+    assert sites.added_bytes() < 2 * SEGMENT_BYTES, "the earlier backup has the unreadable records"
+    stores.refused = {}
+    sites.run("backup create LOCATION --full", sites.source)
+    sites.run("backup restore LOCATION --topic events", sites.standby)
+    sites.assert_same(sites.standby)
+
+
+def test_consume_names_the_object_that_it_waits_for_and_reads_the_other_topics(
+    sites, stores, monkeypatch, caplog
+):
+    monkeypatch.setattr(stalls, "_LOOK_S", 0.02)
+    monkeypatch.setattr(consume, "_IDLE_POLLS", 6)
+    sites.source.create_topic("plain", 1)
+    put(sites.source, "plain", b"a")
+    sites.write_history()
+    name = sorted(sites.folder.glob("store-*/*/0/0*"))[1].name
+    stores.refused = {name: ArchivedFileError}
+    said = sites.run("consume events plain -e -f %t%o,", sites.source, exits.UNREACHABLE)
+    assert sorted(said.out.split(",")) == ["", "events0", "events1", "plain0"]
+    assert "from events/0 at offset 2" in said.err
+    assert re.search(f"events/0 waits at offset 2: .*{name}: it is in a storage class", caplog.text)
 
 
 def test_a_restore_waits_for_slow_uploads(sites, stores, monkeypatch):
