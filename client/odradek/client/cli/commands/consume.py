@@ -365,6 +365,12 @@ async def _not_at_end(
     return {tp: Position.at(offset) for tp, offset in offsets.items() if 0 <= offset < ends[tp]}
 
 
+def _place_of(consumer: Consumer, tp: TopicPartition) -> str:
+    name = f"{tp.topic}/{tp.partition}"
+    offset = consumer.position(tp) if tp in consumer.assignment else -1
+    return f"{name} at offset {offset}" if offset >= 0 else name
+
+
 async def _print_records(
     options: argparse.Namespace,
     consumer: Consumer,
@@ -407,10 +413,7 @@ async def _print_records(
         if options.group and not assigned and idle >= _IDLE_POLLS_UNASSIGNED:
             return
         if idle >= _IDLE_POLLS:
-            missing = ", ".join(
-                f"{tp.topic}/{tp.partition}" + (f" at offset {consumer.position(tp)}" if reading else "")
-                for tp in sorted(reading or ends)
-            )
+            missing = ", ".join(_place_of(consumer, tp) for tp in sorted(reading or ends))
             raise exits.CommandError(
                 f"the output is incomplete: no records came for {_IDLE_POLLS * _POLL_MS // 1000} s from {missing}",
                 exits.UNREACHABLE,

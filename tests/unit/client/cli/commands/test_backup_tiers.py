@@ -194,6 +194,7 @@ def test_an_unreadable_object_costs_a_backup_only_its_topic(sites, stores, monke
     sites.write(2)
     assert sites.added_bytes() < 2 * SEGMENT_BYTES, "the earlier backup has the unreadable records"
     stores.refused = {}
+    monkeypatch.setattr(unreadable_topics, "RETRY_S", 30)
     sites.run("backup create LOCATION --full", sites.source)
     sites.run("backup restore LOCATION --topic events", sites.standby)
     sites.assert_same(sites.standby)
