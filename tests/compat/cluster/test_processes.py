@@ -386,3 +386,49 @@ def test_a_shared_port_follows_the_tls_and_the_limits_that_the_first_process_get
         assert admitted(known, 4) == 4
         odradek(grpc, "config", "set", "node:1", "listener.name.amqp.max.connections=1")
         wait_until(lambda: admitted(known, 4) == 2, what="each process admits one client")
+
+
+@pytest.mark.ci
+def test_a_full_host_admits_as_many_clients_as_have_left_whichever_process_served_them(tmp_path):
+    http = free_port()
+    settings = {"listener.name.amqp.max.connections": "2", "max.connections.per.ip": "3"}
+
+    def close_quietly(connection):
+        with suppress(pika.exceptions.AMQPError):  # it is closed already, or its process was killed
+            connection.close()
+
+    def amqp():
+        with suppress(pika.exceptions.AMQPConnectionError):
+            connection = host.amqp()
+            stack.callback(close_quietly, connection)
+            return connection
+
+    def aws():
+        connection = stack.enter_context(closing(HTTPConnection(host.aws_address, timeout=30)))
+        with suppress(ConnectionError):
+            connection.request("GET", "/?Action=ListQueues")
+            connection.getresponse().read()
+            return connection
+
+    def fill(connect, room):
+        clients = [wait_until(connect, 90, host.log_tail) for _ in range(room)]
+        assert not any(connect() for _ in range(3))
+        return clients
+
+    def has_five_aws_clients():
+        return 'odradek_listener_connections{listener="AWS"} 5' in get(http, "/metrics")
+
+    with (
+        QueueHost(tmp_path, settings | {"odradek.http.listener": f"{HOST}:{http}"}) as host,
+        ExitStack() as stack,
+    ):
+        start(host)
+        leaving = fill(aws, 6)[0]
+        for _ in range(4):  # the same process has room each time, but does not always have the turn
+            leaving.close()
+            wait_until(has_five_aws_clients, 90, host.log_tail)
+            leaving = aws()
+            assert leaving
+        fill(amqp, 4)
+        kill(host, 1001)
+        fill(amqp, 2)

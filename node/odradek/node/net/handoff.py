@@ -25,9 +25,9 @@ class HandoffKind(IntEnum):
 
     # From the supervisor:
     OFFER = 1
-    """Serve this connection, if you are in service."""
+    """Serve this connection, if you are in service and have room for it."""
     LAST_OFFER = 2
-    """Serve this connection even if you are not: no process is, and the client must learn that."""
+    """Serve this connection, or refuse it: every process has declined, and the client must learn that."""
     PROBE = 3
     """Answer with READY. The message's number is the port."""
     DRAIN = 4

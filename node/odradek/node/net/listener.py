@@ -126,7 +126,7 @@ class SocketListener(ConnectionOwner):
         self.is_for_nodes = False
         """Whether this is the inter-broker listener."""
         self._connections: dict[Closable, None] = {}  # oldest first
-        self._counted: set[Admitted] = set()
+        self._counted: dict[Admitted, str] = {}  # with the address under which each counts
         self._unidentified: dict[Admitted, asyncio.TimerHandle] = {}  # oldest first
         self._per_ip: Counter[str] = Counter()
         self._server: asyncio.Server | None = None
@@ -247,8 +247,8 @@ class SocketListener(ConnectionOwner):
         """Keep a new connection until its first request shows whose it is. It takes a client's place if one is free."""
         if len(self._unidentified) >= _UNIDENTIFIED_MAX:
             self._take_for_client(next(iter(self._unidentified)))
-        if self._refusal(connection) is None and self._node.count < self.limits.connections_max:
-            self._count(connection)
+        if self._has_room(connection.peer_host):
+            self._count(connection, connection.peer_host)
         loop = asyncio.get_running_loop()
         self._unidentified[connection] = loop.call_later(_UNIDENTIFIED_S, self._take_for_client, connection)
 
@@ -261,7 +261,7 @@ class SocketListener(ConnectionOwner):
         """Apply the limits and rates to a connection: count it, perhaps with a delay, or else close it."""
         loop = asyncio.get_running_loop()
         limits = self.limits
-        if (reason := self._refusal(connection)) is not None:
+        if (reason := self._refusal(connection.peer_host)) is not None:
             self._refuse(connection, reason)
             connection.abort()
             return False
@@ -286,10 +286,13 @@ class SocketListener(ConnectionOwner):
         if self._node.count >= limits.connections_max:
             self._make_room()
         self.accepted += 1
-        self._count(connection)
+        self._count(connection, connection.peer_host)
         return True
 
-    def _refusal(self, connection: Admitted) -> str | None:
+    def _has_room(self, host: str) -> bool:
+        return self._refusal(host) is None and self._node.count < self.limits.connections_max
+
+    def _refusal(self, host: str) -> str | None:
         limits = self.limits
         if len(self._counted) >= limits.listener_connections_max:
             return (
@@ -297,10 +300,8 @@ class SocketListener(ConnectionOwner):
             )
         if self._node.count >= limits.connections_max and not limits.is_protected:
             return f"max.connections={limits.connections_max} reached"
-        most = limits.by_address.get(connection.peer_host, limits.connections_per_ip_max)
-        return (
-            f"max.connections.per.ip={most} reached" if self._per_ip[connection.peer_host] >= most else None
-        )
+        most = limits.by_address.get(host, limits.connections_per_ip_max)
+        return f"max.connections.per.ip={most} reached" if self._per_ip[host] >= most else None
 
     def _refuse(self, connection: Admitted, reason: str) -> None:
         self.refused += 1
@@ -308,7 +309,8 @@ class SocketListener(ConnectionOwner):
 
     def _make_room(self) -> None:
         """Make room on a separate inter-broker listener by closing an idle client of another, or else the oldest."""
-        oldest = list(islice(self._node.of_clients, _CANDIDATES))
+        # One without an address has its place already, but no transport yet (`server/protocol_listener`).
+        oldest = [one for one in islice(self._node.of_clients, _CANDIDATES) if one.peer_host]
         if oldest:
             closed = min(oldest, key=lambda candidate: candidate.is_active)
             text = "closing connection of %s: max.connections is reached, and the inter-broker listener needs one"
@@ -316,19 +318,19 @@ class SocketListener(ConnectionOwner):
             del self._node.of_clients[closed]
             closed.close()
 
-    def _count(self, connection: Admitted) -> None:
-        self._counted.add(connection)
-        self._per_ip[connection.peer_host] += 1
+    def _count(self, connection: Admitted, host: str) -> None:
+        self._counted[connection] = host
+        self._per_ip[host] += 1
         (self._node.protected if self.limits.is_protected else self._node.of_clients)[connection] = None
 
     def _uncount(self, connection: Admitted) -> None:
         if connection in self._counted:
-            self._counted.remove(connection)
+            host = self._counted.pop(connection)
             self._node.of_clients.pop(connection, None)
             self._node.protected.pop(connection, None)
-            self._per_ip[connection.peer_host] -= 1
-            if not self._per_ip[connection.peer_host]:
-                del self._per_ip[connection.peer_host]
+            self._per_ip[host] -= 1
+            if not self._per_ip[host]:
+                del self._per_ip[host]
 
     def _release(self, connection: Admitted) -> None:
         self._uncount(connection)

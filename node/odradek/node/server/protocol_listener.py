@@ -1,6 +1,7 @@
 """Binds the listener of a protocol beside Kafka's, which a node may have without being asked for it.
 
-With `--processes`, the supervisor has the port (`server/shared_port`), and offers connections at the `inlet`.
+With `--processes`, the supervisor has the port (`server/shared_port`), and offers connections at the `inlet`. A
+process that has reached a connection limit declines, so that a client is refused only if no process has room.
 """
 
 from __future__ import annotations
@@ -100,6 +101,7 @@ class ProtocolListener(SocketListener):
             send_handoff(self._inlet, HandoffMessage(HandoffKind.CLOSED))
 
     def admit(self, connection: Admitted) -> bool:
+        self._uncount(connection)  # it now takes the place that `_take` has kept for it
         # A client that has reset its connection on the way here has no address, so no rule for its host would apply.
         if self._inlet is not None and not connection.peer_host:
             connection.abort()
@@ -122,28 +124,49 @@ class ProtocolListener(SocketListener):
         if connection is None:
             send_handoff(end, HandoffMessage(HandoffKind.DECLINED, offer.number))
             return
+        host = _peer_host_of(connection)
         # A broker that is fenced or out of service holds no lease.
-        can_serve = self.node.lease.is_held() and refusal(connection.fileno()) is None
+        can_serve = (
+            self.node.lease.is_held() and refusal(connection.fileno()) is None and self._has_room(host)
+        )
         if not can_serve and offer.kind is not HandoffKind.LAST_OFFER:
             connection.close()
             send_handoff(end, HandoffMessage(HandoffKind.DECLINED, offer.number))
         elif send_handoff(end, HandoffMessage(HandoffKind.TAKEN, offer.number)):
-            self._spawn(self._adopt(connection))
+            self._take(connection, host)
         else:
             connection.close()  # without an answer, the supervisor offers it to another process
+
+    def _take(self, accepted: socket.socket, host: str) -> None:
+        """Count a connection at once, because further offers may be answered before the event loop calls `admit`."""
+        connection = self.new_connection()
+        if self._has_room(host):
+            self._count(connection, host)
+        self._spawn(self._adopt(accepted, connection))
 
     def _spawn(self, work: Coroutine[None, None, None]) -> None:
         task = asyncio.create_task(work)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _adopt(self, connection: socket.socket) -> None:
+    async def _adopt(self, accepted: socket.socket, connection: Admitted) -> None:
         loop = asyncio.get_running_loop()
         try:
-            connection.setblocking(False)
-            await loop.connect_accepted_socket(lambda: self.wrap(self.new_connection()), connection)
+            accepted.setblocking(False)
+            await loop.connect_accepted_socket(lambda: self.wrap(connection), accepted)
         except OSError:  # the client has left already
-            connection.close()
+            accepted.close()
+        finally:
+            if connection not in self._connections:
+                self._uncount(connection)
+
+
+def _peer_host_of(accepted: socket.socket) -> str:
+    """Return the client's address, or "" if it has reset the connection."""
+    try:
+        return str(accepted.getpeername()[0])
+    except OSError:
+        return ""
 
 
 def _no_session(connection: object) -> NoReturn:

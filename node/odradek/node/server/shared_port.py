@@ -1,9 +1,9 @@
 """A port of AMQP, or of SQS and SNS, on which the supervisor of `--processes` listens for all processes.
 
 It offers each connection to the next process in turn (`net/handoff`), and never reads from one: TLS, logins and limits
-are the process's job. A process that is not in service declines. If all do, one of them must take the connection, and
-tells the client why it cannot serve. A process that does not answer in time loses its offers, and gets no more until it
-has answered a probe.
+are the process's job. A process declines if it is not in service, or has reached a connection limit. If all do, one of
+them must take the connection, and refuses the client. A process that does not answer in time loses its offers, and gets
+no more until it has answered a probe.
 
 Each receive and delete of SQS waits for a coordinator shard. So the controller of a large host gets a connection of
 that port only if no other process can take it. AMQP needs the shards less often, and gains more from that core.
@@ -13,7 +13,7 @@ its share, and a second node could bind the port unnoticed.
 
 The cost is a hop between processes for most messages, because a connection's process seldom leads its queue. One busy
 queue can lose by that, so `odradek.processes.spread.connections=false` keeps all connections in the first process.
-Quotas and connection limits count for each process.
+Quotas and connection limits count for each process. So the supervisor keeps no count that a dead process could spoil.
 """
 
 from __future__ import annotations

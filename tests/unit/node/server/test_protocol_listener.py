@@ -4,6 +4,7 @@ import asyncio
 import socket
 import struct
 from contextlib import ExitStack
+from dataclasses import replace
 
 import pytest
 
@@ -38,6 +39,11 @@ class PlayedSupervisor:
     async def ask(self, kind, number=0, connection=None):
         assert send_handoff(self._end, HandoffMessage(kind, number, connection))
         return await self.next_kind()
+
+    def send_offer(self):
+        self._stack.enter_context(socket.create_connection(self._listening.getsockname()))
+        with self._listening.accept()[0] as connection:
+            assert send_handoff(self._end, HandoffMessage(Kind.OFFER, 1, connection))
 
     async def offer_reset(self):
         client = socket.create_connection(self._listening.getsockname())
@@ -74,8 +80,32 @@ async def supervisor(tmp_path):
 
 async def test_a_process_serves_what_it_is_offered_within_its_limits(supervisor):
     assert supervisor.server.amqp_address == f"{HOST}:1234"
-    for first_byte in METHOD_FRAME, METHOD_FRAME, b"":
-        assert await supervisor.offer(Kind.OFFER) == (Kind.TAKEN, first_byte)
+    for _ in range(2):
+        assert await supervisor.offer(Kind.OFFER) == (Kind.TAKEN, METHOD_FRAME)
+    assert await supervisor.offer(Kind.OFFER) == (Kind.DECLINED, b"")
+    assert supervisor.server._amqp.refused == 0, "another process may have room"
+    assert await supervisor.offer(Kind.LAST_OFFER) == (Kind.TAKEN, b"")
+    assert supervisor.server._amqp.refused == 1
+
+
+@pytest.mark.parametrize("limit", ["connections_max", "listener_connections_max", "connections_per_ip_max"])
+async def test_of_offers_that_arrive_together_a_process_takes_only_what_it_has_room_for(supervisor, limit):
+    listener = supervisor.server._amqp
+    listener.limits = replace(listener.limits, **{limit: 1})
+    for _ in range(3):
+        supervisor.send_offer()
+    assert [await supervisor.next_kind() for _ in range(3)] == [Kind.TAKEN, Kind.DECLINED, Kind.DECLINED]
+
+
+async def test_a_connection_that_fails_before_it_is_admitted_frees_its_place(supervisor, monkeypatch):
+    def fail(connection):
+        raise ConnectionResetError
+
+    with monkeypatch.context() as patched:
+        patched.setattr(supervisor.server._amqp, "wrap", fail)
+        for _ in range(3):
+            assert await supervisor.offer(Kind.OFFER) == (Kind.TAKEN, b"")
+    assert await supervisor.offer(Kind.OFFER) == (Kind.TAKEN, METHOD_FRAME)
 
 
 async def test_a_connection_whose_address_is_lost_is_not_admitted(supervisor):
