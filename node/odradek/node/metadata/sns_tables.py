@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping
+from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps
 from odradek.node.metadata.persistent_map import PersistentMap
@@ -62,8 +63,18 @@ class SnsSubscriptionRecord(Message, versions="0", flexible="0+"):
 
 
 SnsRow = SnsTopicRecord | SnsSubscriptionRecord
-SubscriptionIndex = PersistentMap[str, PersistentMap[str, SnsSubscriptionRecord]]
-"""Has the subscriptions by topic and id. The map of a topic stays the same object until one of them changes."""
+
+
+class TopicSubscriptions(NamedTuple):
+    """The subscriptions of one topic, by their id and by the name of their queue."""
+
+    by_id: PersistentMap[str, SnsSubscriptionRecord]
+    by_queue: PersistentMap[str, SnsSubscriptionRecord]
+
+
+_NO_SUBSCRIPTIONS: Final = TopicSubscriptions(PersistentMap(), PersistentMap())
+SubscriptionIndex = PersistentMap[str, TopicSubscriptions]
+"""Has the subscriptions by topic. The maps of a topic stay the same objects until one of its subscriptions changes."""
 
 
 def pack(entries: Mapping[str, str]) -> bytes:
@@ -76,8 +87,11 @@ def unpack(packed: bytes) -> dict[str, str]:
 
 
 def subscriptions_of(index: SubscriptionIndex, topic: str) -> Collection[SnsSubscriptionRecord]:
-    found = index.get(topic)
-    return () if found is None else found.values()
+    return index.get(topic, _NO_SUBSCRIPTIONS).by_id.values()
+
+
+def subscription_of_queue(index: SubscriptionIndex, topic: str, queue: str) -> SnsSubscriptionRecord | None:
+    return index.get(topic, _NO_SUBSCRIPTIONS).by_queue.get(queue)
 
 
 def updated_subscription_index(
@@ -89,9 +103,24 @@ def updated_subscription_index(
         yield
     updated = {}
     for topic, rows in by_topic.items():
-        before = index.get(topic) or PersistentMap()
-        updated[topic] = (yield from before.updated_in_steps(rows)) or None
+        updated[topic] = yield from _with_changes(index.get(topic, _NO_SUBSCRIPTIONS), rows)
     return (yield from index.updated_in_steps(updated))
+
+
+def _with_changes(
+    before: TopicSubscriptions, rows: Mapping[str, SnsSubscriptionRecord | None]
+) -> Steps[TopicSubscriptions | None]:
+    """Apply changes that are given by id. Returns None if no subscription is left."""
+    of_queues: dict[str, SnsSubscriptionRecord | None] = {}
+    for subscription_id, row in rows.items():
+        if row is not None:
+            of_queues[row.queue] = row
+        elif removed := before.by_id.get(subscription_id):
+            of_queues.setdefault(removed.queue, None)  # the queue may have a new one among these changes
+        yield
+    by_id = yield from before.by_id.updated_in_steps(rows)
+    by_queue = yield from before.by_queue.updated_in_steps(of_queues)
+    return TopicSubscriptions(by_id, by_queue) if by_id else None
 
 
 def changed_fifo_sources(

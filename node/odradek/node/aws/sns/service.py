@@ -56,9 +56,10 @@ class SnsService:
         return self._last_number
 
     def routes_of(self, index: SubscriptionIndex, topic: str) -> Steps[TopicRoutes]:
-        rows = index.get(topic)
-        if rows is None:
+        subscriptions = index.get(topic)
+        if subscriptions is None:
             return TopicRoutes()
+        rows = subscriptions.by_id
         compiled = self._compiled.get(topic)
         if compiled is None or compiled.rows is not rows:
             routes = TopicRoutes()

@@ -7,7 +7,6 @@ from functools import partial
 from typing import Final
 
 from odradek.common import slices
-from odradek.common.slices import Steps
 from odradek.node.aws import permissions
 from odradek.node.aws.call import AwsCall
 from odradek.node.aws.errors import AwsError
@@ -23,7 +22,13 @@ from odradek.node.aws.sns.errors import (
 )
 from odradek.node.aws.sns.subscription_attributes import DEFAULTS, dead_letter_queue_of, with_attributes
 from odradek.node.aws.sqs.lookup import find_queue
-from odradek.node.metadata.sns_tables import SnsSubscriptionRecord, pack, subscriptions_of, unpack
+from odradek.node.metadata.sns_tables import (
+    SnsSubscriptionRecord,
+    pack,
+    subscription_of_queue,
+    subscriptions_of,
+    unpack,
+)
 from odradek.proto.aws.names import is_fifo_name, is_queue_name, queue_name_of_arn
 
 SUBSCRIPTIONS_MAX: Final = 50_000
@@ -49,7 +54,7 @@ async def subscribe(call: AwsCall, request: shapes.SubscribeRequest) -> shapes.S
         await change_subscription(call, asked, request.attributes)
     except InvalidSettingError as error:
         raise invalid_attributes(error) from None
-    found = await slices.run(_find(call, asked)) or await _create(call, asked)
+    found = _find(call, asked) or await _create(call, asked)
     if _differs(unpack(found.attributes), unpack(asked.attributes), request.attributes):
         raise invalid_attributes("Subscription already exists with different attributes")
     if permissions.why_no_copies(call.ports, found, queue):
@@ -96,12 +101,8 @@ async def change_subscription(call: AwsCall, row: SnsSubscriptionRecord, changes
     row.known_creators = pack({queue.name: queue.principal for queue in queues if queue})
 
 
-def _find(call: AwsCall, asked: SnsSubscriptionRecord) -> Steps[SnsSubscriptionRecord | None]:
-    for row in subscriptions_of(call.ports.image().sns_subscription_index, asked.topic):
-        if row.queue == asked.queue:
-            return row
-        yield
-    return None
+def _find(call: AwsCall, asked: SnsSubscriptionRecord) -> SnsSubscriptionRecord | None:
+    return subscription_of_queue(call.ports.image().sns_subscription_index, asked.topic, asked.queue)
 
 
 async def _create(call: AwsCall, asked: SnsSubscriptionRecord) -> SnsSubscriptionRecord:
@@ -111,7 +112,7 @@ async def _create(call: AwsCall, asked: SnsSubscriptionRecord) -> SnsSubscriptio
         raise AwsError(SUBSCRIPTION_LIMIT_EXCEEDED, text)
     if not await rows.store(call, asked):
         raise no_such_topic()
-    return await slices.run(_find(call, asked)) or rows.existing_subscription(call, asked.key)
+    return _find(call, asked) or rows.existing_subscription(call, asked.key)
 
 
 def _differs(stored: dict[str, str], asked: dict[str, str], names: Iterable[str]) -> bool:

@@ -11,7 +11,13 @@ from odradek.common.slices import Steps
 from odradek.node.controller.item_error import ItemError
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.records import Record
-from odradek.node.metadata.sns_tables import SnsRow, SnsSubscriptionRecord, SnsTopicRecord, subscriptions_of
+from odradek.node.metadata.sns_tables import (
+    SnsRow,
+    SnsSubscriptionRecord,
+    SnsTopicRecord,
+    subscription_of_queue,
+    subscriptions_of,
+)
 from odradek.proto.kafka.errors import ErrorCode
 
 
@@ -33,7 +39,7 @@ def change_topic(image: MetadataImage, asked: SnsTopicRecord) -> Steps[list[Reco
     return records
 
 
-def change_subscription(image: MetadataImage, asked: SnsSubscriptionRecord) -> Steps[list[Record]]:
+def change_subscription(image: MetadataImage, asked: SnsSubscriptionRecord) -> list[Record]:
     """Raises ItemError, also for a new subscription whose topic has just been deleted."""
     current = image.sns_subscriptions.get(asked.key)
     if asked.is_removed:
@@ -42,10 +48,8 @@ def change_subscription(image: MetadataImage, asked: SnsSubscriptionRecord) -> S
         return _replace(current, asked)
     if asked.topic not in image.sns_topics:
         raise ItemError(ErrorCode.RESOURCE_NOT_FOUND, f"the topic '{asked.topic}' was deleted")
-    for other in subscriptions_of(image.sns_subscription_index, asked.topic):
-        if other.queue == asked.queue or other is current:
-            return []
-        yield
+    if current or subscription_of_queue(image.sns_subscription_index, asked.topic, asked.queue):
+        return []
     return [asked]
 
 

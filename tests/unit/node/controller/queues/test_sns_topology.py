@@ -6,7 +6,12 @@ from tests.support.in_process.image_world import ImageWorld
 from odradek.common.slices import finish
 from odradek.node.controller.item_error import ItemError
 from odradek.node.controller.queues import sns_topology
-from odradek.node.metadata.sns_tables import SnsSubscriptionRecord, SnsTopicRecord, subscriptions_of
+from odradek.node.metadata.sns_tables import (
+    SnsSubscriptionRecord,
+    SnsTopicRecord,
+    subscription_of_queue,
+    subscriptions_of,
+)
 
 
 class World(ImageWorld):
@@ -15,7 +20,7 @@ class World(ImageWorld):
 
     def subscription(self, topic, subscription_id, **fields):
         row = SnsSubscriptionRecord(topic=topic, subscription_id=subscription_id, **fields)
-        self.commit(finish(sns_topology.change_subscription(self.image, row)))
+        self.commit(sns_topology.change_subscription(self.image, row))
 
     def ids(self, topic):
         return {one.subscription_id for one in subscriptions_of(self.image.sns_subscription_index, topic)}
@@ -36,6 +41,21 @@ def test_a_topic_has_one_subscription_for_each_queue_and_takes_them_along():
     assert list(world.image.sns_subscriptions) == [("b", "1")]
     with pytest.raises(ItemError, match="was deleted"):
         world.subscription("a", "4", queue="q")
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_queue_finds_the_subscription_that_has_replaced_its_earlier_one(order):
+    world = World()
+    world.topic("a")
+    world.subscription("a", "1", queue="q")
+    world.subscription("a", "2", queue="r")
+    new = SnsSubscriptionRecord(topic="a", subscription_id="3", queue="q")
+    world.commit([SnsSubscriptionRecord(topic="a", subscription_id="1", is_removed=True), new][::order])
+    assert subscription_of_queue(world.image.sns_subscription_index, "a", "q") == new
+
+    world.subscription("a", "3", is_removed=True)
+    world.subscription("a", "4", queue="q")
+    assert world.ids("a") == {"2", "4"}
 
 
 def test_a_change_replaces_only_the_row_that_its_client_has_seen():

@@ -84,7 +84,7 @@ def _records(
         case SnsTopicRecord():
             return (yield from sns_topology.change_topic(image, row))
         case SnsSubscriptionRecord():
-            return (yield from sns_topology.change_subscription(image, row))
+            return sns_topology.change_subscription(image, row)
         case MoveTasksRecord():
             return move_tasks.change_task(image, row, request.topic_id)
         case _:

@@ -265,7 +265,7 @@ def _sns_records(image: MetadataImage, request: RestoreMetadataRequest) -> Steps
             yield
         for row in request.sns_subscriptions:
             subscription = decode_exactly(SnsSubscriptionRecord, 0, row)
-            records += yield from sns_topology.change_subscription(image, subscription)
+            records += sns_topology.change_subscription(image, subscription)
             yield
     except ItemError as error:
         raise ControllerError(error.error, str(error)) from None
