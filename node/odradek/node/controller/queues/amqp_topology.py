@@ -1,6 +1,7 @@
 """Turns changes of AMQP's queues, exchanges and bindings into metadata records, as pure functions.
 
 A queue's row, its topic and its group's configs come and go in one entry, and no binding outlives either of its ends.
+So if a deletion has too many bindings for one entry, they go first (`bindings_to_remove_first`).
 Each change may be repeated. One that finds a row in its way changes nothing, and the caller then compares the two.
 """
 
@@ -32,12 +33,15 @@ from odradek.node.metadata.node_bound import node_of
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record, RemoveTopicRecord
 from odradek.node.metadata.sqs_queues import is_next_revision
 from odradek.proto.amqp.tables import read_table
+from odradek.proto.kafka.codec import encode_to_bytes
 from odradek.proto.kafka.errors import ErrorCode
 
 CreateTopics = Callable[[Sequence[NewTopic]], Steps[ControllerResult[list[TopicOutcome]]]]
 
 EXTRA_LEADERSHIPS_MAX: Final = 100
 """A broker that leads so many partitions more than the average has no claim to the queues that are declared at it."""
+UNBOUND_BYTES_MAX: Final = 4 * 1024 * 1024
+"""The most bytes of bindings that one entry removes, which is half of what an entry may have."""
 
 
 def create_queue(
@@ -218,3 +222,22 @@ def removals(
                 left.append(source)
         yield
     return records
+
+
+def bindings_to_remove_first(records: Iterable[Record]) -> Steps[list[Record]]:
+    """If a change removes too many bindings for one entry, return a part of them. The change must then be repeated.
+
+    Each exchange keeps a binding, because the removal of its last one is what deletes an auto-delete exchange."""
+    part: list[Record] = []
+    sources: set[str] = set()
+    size = 0
+    for record in records:
+        if isinstance(record, AmqpBindingRecord) and record.is_removed:
+            if record.source in sources:
+                part.append(record)
+                size += len(encode_to_bytes(record, 0))
+                if size >= UNBOUND_BYTES_MAX:
+                    return part
+            sources.add(record.source)
+        yield
+    return []

@@ -49,17 +49,22 @@ _ROW_TYPES: Final[dict[int, type[TopologyRow]]] = {
 async def change(
     node: Node, context: RequestContext, request: ChangeTopologyRequest, version: int
 ) -> ChangeTopologyResponse:
-    def operation(image: MetadataImage) -> Steps[ControllerResult[None]]:
+    def operation(image: MetadataImage) -> Steps[ControllerResult[bool]]:
+        """Its response is whether the change is complete."""
         try:
-            return ControllerResult((yield from _records(node, image, request, row)), None)
+            records = yield from _records(node, image, request, row)
         except ItemError as refusal:
             response.error_code, response.error_message = refusal.error, refusal.message
-            return ControllerResult([], None)
+            return ControllerResult([], True)
+        part = yield from amqp_topology.bindings_to_remove_first(records)
+        return ControllerResult(part or records, not part)
 
     response = ChangeTopologyResponse()
     row = decode(_ROW_TYPES.get(request.change, DeclaredQueueRecord), 0, request.row)
     await node.data_format.require_level(change_level(request.change, row))
-    await node.controller.run(operation)
+    is_complete = False
+    while not is_complete:
+        is_complete = await node.controller.run(operation)
     response.index = node.image.applied_index
     return response
 
