@@ -179,7 +179,7 @@ def month_amqp_auto_delete_exchanges_stay(patch):
 
 
 def month_amqp_router_keeps_deleted_exchanges(patch):
-    patch.setattr(ExchangeRouter, "forget_unbound", lambda self, image: None)
+    patch.setattr(ExchangeRouter, "forget_unbound", lambda self, before, image: None)
 
 
 def month_amqp_timers_of_deleted_queues_go_on(patch):

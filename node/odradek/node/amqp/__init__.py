@@ -6,7 +6,7 @@ Start at `service`, which holds the parts. A queue is a topic of one partition w
   controller, the leader and the coordinator of a queue.
 * Publishing: `routing` finds the queues, `permissions` checks them, and `copies` makes a record for each, in the
   format of `messages`. `queues/publishing` stores the records.
-  `consistent_hash` chooses the binding of an exchange of that type.
+  `matchers` finds the bindings that a message matches, and `consistent_hash` does so for an exchange of that type.
 * Consuming: each `consumer` of a node gets its messages from that node's one `subscription` of the queue.
 * Arguments for many queues at once, which can change: `policies`.
 * A virtual host's description, tags and default queue type: `vhosts`. `vhost_access` guards them and policies.

@@ -2,19 +2,22 @@
 
 Each binding draws a number from the message's key and the name of its own destination, and the best draw wins. So the
 choice depends on neither the node nor the order of the bindings, and a destination that comes or goes takes or gives up
-only keys of its own. Changing this function would move users' keys during an upgrade.
+only keys of its own. Changing this function would move users' keys during an upgrade. Its price is that a
+message costs a draw for each destination.
 
 Source: weighted rendezvous hashing (Schindelhauer and Schomaker, 2005).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from bisect import bisect_left, insort
+from collections.abc import Sequence
 from hashlib import blake2b
-from math import log
+from math import inf, log
 from typing import Final, NamedTuple
 
 from odradek.node.amqp.arguments import hash_options, weight_of
+from odradek.node.amqp.matchers import BindingTarget, target_of
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord
 from odradek.proto.amqp.properties import Properties
 from odradek.proto.amqp.tables import Table, value_of
@@ -24,34 +27,62 @@ _PRIME: Final = 2**61 - 1
 
 
 class _Share(NamedTuple):
-    """The hash of a binding's destination, and the binding's weight."""
+    """The hash of a destination, and the weight and the target of its heaviest binding."""
 
     seed: int
     weight: float
+    target: BindingTarget
+
+
+class _RankedBinding(NamedTuple):
+    """A binding that sorts before the lighter ones, and before later ones of its weight."""
+
+    negated_weight: float
+    number: int
+    target: BindingTarget
 
 
 class HashedBindings:
-    """The bindings of one exchange with these arguments. Of several to one destination, the heaviest counts."""
+    """The bindings of one exchange with these arguments. Of several to one destination, the heaviest counts.
 
-    def __init__(self, arguments: bytes, bindings: Iterable[AmqpBindingRecord]) -> None:
+    It has the methods of the matchers in `amqp/matchers`."""
+
+    def __init__(self, arguments: bytes) -> None:
         self._options = hash_options(arguments)
         self.reads_content = self._options.header is not None or self._options.property is not None
+        self._ranked: dict[str, list[_RankedBinding]] = {}
+        self._shares: dict[str, _Share] = {}
+        """Both are by destination."""
+
+    def add(self, binding: AmqpBindingRecord, number: int) -> None:
         # A restore may add a binding that was made for an earlier exchange of this name.
-        self._bindings = [one for one in bindings if weight_of(one.routing_key)]
-        self._shares = [
-            _Share(seed=_hash(one.destination.encode()), weight=float(one.routing_key))
-            for one in self._bindings
-        ]
+        if weight_of(binding.routing_key):
+            insort(self._ranked.setdefault(binding.destination, []), _ranked(binding, number))
+            self._update_share(binding.destination)
+
+    def remove(self, binding: AmqpBindingRecord, number: int) -> None:
+        if weight_of(binding.routing_key):
+            ranked = self._ranked[binding.destination]
+            del ranked[bisect_left(ranked, _ranked(binding, number))]
+            self._update_share(binding.destination)
+
+    def _update_share(self, destination: str) -> None:
+        if ranked := self._ranked[destination]:
+            best = ranked[0]
+            self._shares[destination] = _Share(_hash(destination.encode()), -best.negated_weight, best.target)
+        else:
+            del self._ranked[destination], self._shares[destination]
 
     def matching(
         self, routing_keys: Sequence[str], headers: Table, properties: Properties
-    ) -> list[AmqpBindingRecord]:
-        """Return the binding that a message follows, if there are any. The keys of `CC` and `BCC` do not count."""
-        if not self._bindings:
-            return []
+    ) -> list[BindingTarget]:
+        """Return the target that a message goes to, if there are any. The keys of `CC` and `BCC` do not count."""
         point = _hash(self._key_of(routing_keys[0], headers, properties))
-        draws = [log(seed * point % _PRIME / _PRIME) / weight for seed, weight in self._shares]
-        return [self._bindings[draws.index(max(draws))]]
+        best_draw, chosen = -inf, []
+        for seed, weight, target in self._shares.values():
+            if (draw := log(seed * point % _PRIME / _PRIME) / weight) > best_draw:
+                best_draw, chosen = draw, [target]
+        return chosen
 
     def _key_of(self, routing_key: str, headers: Table, properties: Properties) -> bytes:
         """Return what is hashed. All messages that lack the header or the property have the same key."""
@@ -60,6 +91,10 @@ class HashedBindings:
         if self._options.property is not None:
             return properties.get(self._options.property, b"")
         return routing_key.encode(errors="surrogateescape")
+
+
+def _ranked(binding: AmqpBindingRecord, number: int) -> _RankedBinding:
+    return _RankedBinding(-float(binding.routing_key), number, target_of(binding))
 
 
 def _header_key(field: bytes) -> bytes:

@@ -3,26 +3,36 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from itertools import count
+from typing import Final, NamedTuple
 
 from odradek.node.amqp.arguments import EXCHANGE_TYPES, exchange_options
 from odradek.node.amqp.consistent_hash import HashedBindings
+from odradek.node.amqp.matchers import DirectMatcher, FanoutMatcher, HeadersMatcher, TopicMatcher, TrieMatcher
 from odradek.node.amqp.policies.matching import alternate_by_policy
 from odradek.node.metadata.amqp_tables import (
     FROM_EXCHANGE,
     AmqpBindingRecord,
     AmqpExchangeRecord,
+    BindingKey,
     DeclaredQueueRecord,
 )
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.node_bound import has_ended_with_node
+from odradek.node.metadata.persistent_map import PersistentMap
 from odradek.proto.amqp.names import CONSISTENT_HASH_TYPE, DELAYED_TYPE, resource_name
 from odradek.proto.amqp.properties import Properties
-from odradek.proto.amqp.tables import Table, read_table, value_of
+from odradek.proto.amqp.tables import Table
 
 PREDECLARED: Final = {"": "direct", "amq.match": "headers"} | {f"amq.{one}": one for one in EXCHANGE_TYPES}
+_MATCHERS: Final[dict[str, type[TrieMatcher]]] = {
+    "direct": DirectMatcher,
+    "fanout": FanoutMatcher,
+    "headers": HeadersMatcher,
+    "topic": TopicMatcher,
+}
 
 
 def find_exchange(image: MetadataImage, vhost: str, name: str) -> AmqpExchangeRecord | None:
@@ -56,98 +66,50 @@ class Routed:
     """Whether headers or properties have counted. If not, the routing keys alone decide."""
 
 
-@dataclass(slots=True, eq=False)
-class _Words:
-    """A node of the trie of a topic exchange's patterns."""
+class _FollowedExchange:
+    """The matcher of one exchange, and the version of the bindings that it holds."""
 
-    is_many: bool = False
-    """Whether its word is `#`, which can take further words."""
-    next: dict[str, _Words] = field(default_factory=dict)
-    bindings: list[AmqpBindingRecord] = field(default_factory=list)
+    def __init__(self, exchange: AmqpExchangeRecord) -> None:
+        self.kind = exchange.kind
+        self.arguments = exchange.arguments
+        kind = routing_type(exchange)
+        self.matcher = (
+            HashedBindings(exchange.arguments) if kind == CONSISTENT_HASH_TYPE else _MATCHERS[kind]()
+        )
+        self.bindings: PersistentMap[BindingKey, AmqpBindingRecord] = PersistentMap()
+        self._numbers: dict[BindingKey, int] = {}
+        self._next_numbers = count()
 
-
-class _Matcher:
-    """The bindings of one exchange, in the form in which its type searches them."""
-
-    def __init__(self, kind: str, bindings: Iterable[AmqpBindingRecord]) -> None:
-        self.kind = kind
-        self.reads_content = kind == "headers"
-        self._root = _Words()
-        self._conditions: list[tuple[AmqpBindingRecord, bool, dict[str, Any]]] = []
-        for binding in bindings:
-            if kind == "headers":
-                wanted = _comparable(read_table(binding.arguments))
-                mode = wanted.pop("x-match", None) or "all"
-                if not mode.endswith("-with-x"):
-                    wanted = {name: one for name, one in wanted.items() if not name.startswith("x-")}
-                self._conditions.append((binding, mode.startswith("all"), wanted))
-                continue
-            node = self._root
-            for word in self._words(binding.routing_key):
-                node = node.next.get(word) or node.next.setdefault(word, _Words(word == "#"))
-            node.bindings.append(binding)
-
-    def _words(self, routing_key: str) -> list[str]:
-        if self.kind == "direct":
-            return [routing_key]
-        return routing_key.split(".") if routing_key and self.kind == "topic" else []
-
-    def matching(
-        self, routing_keys: Sequence[str], headers: Table, properties: Properties
-    ) -> list[AmqpBindingRecord]:
-        if self.kind == "headers":
-            values = _comparable(headers)
-            return [
-                binding
-                for binding, needs_all, wanted in self._conditions
-                if (all if needs_all else any)(_has(values, name, one) for name, one in wanted.items())
-            ]
-        if self.kind == "fanout":
-            return self._root.bindings
-        if self.kind == "direct":
-            ends = [self._root.next[key] for key in routing_keys if key in self._root.next]
-        else:
-            ends = [end for key in routing_keys for end in self._ends(self._words(key))]
-        return [binding for end in ends for binding in end.bindings]
-
-    def _ends(self, words: list[str]) -> Iterable[_Words]:
-        """Follow all patterns at once, so that many `#` cost no backtracking."""
-        nodes = _with_empty_matches([self._root])
-        for word in words:
-            following = [node.next[one] for node in nodes for one in (word, "*") if one in node.next]
-            nodes = _with_empty_matches(following + [node for node in nodes if node.is_many])
-        return nodes
-
-
-def _with_empty_matches(nodes: list[_Words]) -> dict[_Words, None]:
-    found: dict[_Words, None] = {}
-    for first in nodes:
-        node: _Words | None = first
-        while node is not None and node not in found:
-            found[node], node = None, node.next.get("#")
-    return found
-
-
-def _comparable(table: Table) -> dict[str, Any]:
-    """Decode headers for a match. As in RabbitMQ, a byte array equals the text of the same bytes."""
-    return {name: value_of(b"S" + one[1:] if one[:1] == b"x" else one) for name, one in table.items()}
-
-
-def _has(values: dict[str, Any], name: str, wanted: Any) -> bool:
-    """Whether a header has a value. A binding without a value only asks that the header is there."""
-    found = values.get(name)
-    return name in values and (wanted is None or (found == wanted and type(found) is type(wanted)))
+    def follow(self, bindings: PersistentMap[BindingKey, AmqpBindingRecord]) -> None:
+        """Apply the difference to another version. That may be an older one, as for a round of dead letters."""
+        removed, added = bindings.difference_from(self.bindings)
+        for key, binding in removed.items():
+            self.matcher.remove(binding, self._numbers.pop(key))
+        for key, binding in added.items():
+            number = self._numbers[key] = next(self._next_numbers)
+            self.matcher.add(binding, number)
+        self.bindings = bindings
 
 
 class ExchangeRouter:
-    """Routes messages, and keeps the matcher of each exchange until its bindings change."""
+    """Routes messages. It keeps a matcher for each exchange, which the first message after a change updates."""
 
     def __init__(self) -> None:
-        self._matchers: dict[str, tuple[object, _Matcher | HashedBindings]] = {}
+        self._followed: dict[str, _FollowedExchange] = {}
+        """By the exchange's key in the index of bindings."""
+        self._recent: set[str] = set()
+        """The keys that are new since `forget_unbound`. They may stem from an image that was outdated by then."""
 
-    def forget_unbound(self, image: MetadataImage) -> None:
+    def forget_unbound(self, before: MetadataImage, image: MetadataImage) -> None:
+        """Drop the matchers of the exchanges that have lost their last binding."""
+        if not self._followed:
+            return
         index = image.amqp_binding_index
-        self._matchers = {key: one for key, one in self._matchers.items() if FROM_EXCHANGE + key in index}
+        changed, _ = index.difference_from(before.amqp_binding_index)
+        for key in self._recent.union(changed):
+            if key in self._followed and key not in index:
+                del self._followed[key]
+        self._recent.clear()
 
     def route(
         self,
@@ -175,11 +137,11 @@ class ExchangeRouter:
                 continue
             seen.add(exchange.key)
             is_delayed |= exchange.kind == DELAYED_TYPE
-            bindings = []
+            targets = []
             if (matcher := self._matcher_of(image, exchange)) is not None:
                 routed.has_read_content |= matcher.reads_content
-                bindings = matcher.matching(routing_keys, headers, properties)
-            for one in bindings:
+                targets = matcher.matching(routing_keys, headers, properties)
+            for one in targets:
                 leads_to_optional = is_optional or one.is_of_subscriber
                 if not one.is_to_exchange:
                     _add_queue(image, routed, one.destination, is_delayed, leads_to_optional)
@@ -187,28 +149,27 @@ class ExchangeRouter:
                     # Subscribers' ways come last, so that an owner's way to the same exchange counts.
                     add = left.appendleft if leads_to_optional else left.append
                     add((further, is_delayed, leads_to_optional))
-            alternate = None if bindings else _alternate_of(image, exchange)
+            alternate = None if targets else _alternate_of(image, exchange)
             if alternate and (further := find_exchange(image, first.vhost, alternate)):
                 left.append((further, is_delayed, is_optional))
         return routed
 
     def _matcher_of(
         self, image: MetadataImage, exchange: AmqpExchangeRecord
-    ) -> _Matcher | HashedBindings | None:
+    ) -> TrieMatcher | HashedBindings | None:
         """Return None for an exchange without bindings."""
-        bindings = image.amqp_binding_index.get(FROM_EXCHANGE + exchange.key)
+        key = FROM_EXCHANGE + exchange.key
+        bindings = image.amqp_binding_index.get(key)
         if bindings is None:
             return None
-        known_bindings, matcher = self._matchers.get(exchange.key, (None, None))
-        if known_bindings is bindings:
-            return matcher
-        kind = routing_type(exchange)
-        if kind == CONSISTENT_HASH_TYPE:
-            matcher = HashedBindings(exchange.arguments, bindings.values())
-        else:
-            matcher = _Matcher(kind, bindings.values())
-        self._matchers[exchange.key] = bindings, matcher
-        return matcher
+        followed = self._followed.get(key)
+        # One change of the metadata may replace an exchange with another of the same name.
+        if followed is None or followed.kind != exchange.kind or followed.arguments != exchange.arguments:
+            followed = self._followed[key] = _FollowedExchange(exchange)
+            self._recent.add(key)
+        if followed.bindings is not bindings:
+            followed.follow(bindings)
+        return followed.matcher
 
 
 def _alternate_of(image: MetadataImage, exchange: AmqpExchangeRecord) -> str | None:
@@ -218,7 +179,9 @@ def _alternate_of(image: MetadataImage, exchange: AmqpExchangeRecord) -> str | N
 
 def _add_queue(image: MetadataImage, routed: Routed, key: str, is_delayed: bool, is_optional: bool) -> None:
     queue = image.declared_queues.get(key)
-    if queue is None or not image.topic(queue.topic) or has_ended_with_node(image, queue.owner):
+    if queue is None or not image.topic(queue.topic):
+        return
+    if queue.owner and has_ended_with_node(image, queue.owner):
         return
     known = routed.queues.get(key)
     if known is None or (known.is_optional and not is_optional):

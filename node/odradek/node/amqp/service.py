@@ -95,7 +95,7 @@ class AmqpService:
             for client in [one for one in self.clients if has_ended_with_node(image, one.id)]:
                 client.force_close("this node was fenced")
         if image.amqp_binding_index is not before.amqp_binding_index:
-            self.router.forget_unbound(image)
+            self.router.forget_unbound(before, image)
         if image.acls is not before.acls:
             slices.spawn(self._check_acls())
         if delta.reconfigured_queues or delta.changes_broker_configs:

@@ -118,6 +118,16 @@ class PersistentMap(Mapping[K, V], Generic[K, V]):
             yield
         return edited
 
+    def difference_from(self, other: PersistentMap[K, V]) -> tuple[dict[K, V], dict[K, V]]:
+        """Return the entries to remove from `other`, and those to add then, to get this map.
+
+        It skips the parts that the two share, and compares values by identity. An entry that has moved within its leaf
+        is removed and added, with those behind it, so that the steps also give a small map's order."""
+        removed: dict[K, V] = {}
+        added: dict[K, V] = {}
+        _compare(other._root, self._root, removed, added)
+        return removed, added
+
 
 class _Values(ValuesView[V]):
     """A view of a map's values that walks the leaves, where the inherited view would look up each key."""
@@ -173,6 +183,29 @@ def _split(leaf: dict[K, V], depth: int) -> Node:
     for key, value in leaf.items():
         children[(_stable_hash(key) >> shift) & _MASK][key] = value
     return tuple(_split(child, depth + 1) for child in children)
+
+
+def _compare(before: Node, after: Node, removed: dict[K, V], added: dict[K, V]) -> None:
+    if before is after:
+        return
+    if type(before) is tuple and type(after) is tuple:
+        for earlier, later in zip(before, after, strict=True):
+            if earlier is not later:
+                _compare(earlier, later, removed, added)
+        return
+    unmatched = _entries(after)
+    expected = next(unmatched, None)
+    for key, value in _entries(before):
+        if expected is not None and expected[1] is value and expected[0] == key:
+            expected = next(unmatched, None)
+        else:
+            removed[key] = value
+    if expected is not None:
+        added.update([expected, *unmatched])
+
+
+def _entries(node: Node) -> Iterator[tuple[Any, Any]]:
+    return chain.from_iterable(map(dict.items, _leaves(node)))
 
 
 def _leaves(node: Node) -> Iterator[dict[Any, Any]]:

@@ -19,8 +19,10 @@ def table(values):
 
 
 def hashed(weights, exchange_arguments=()):
-    rows = [AmqpBindingRecord(destination=name, routing_key=str(weight)) for name, weight in weights.items()]
-    return HashedBindings(write_table(table(dict(exchange_arguments))), rows)
+    bindings = HashedBindings(write_table(table(dict(exchange_arguments))))
+    for number, (name, weight) in enumerate(weights.items()):
+        bindings.add(AmqpBindingRecord(destination=name, routing_key=str(weight)), number)
+    return bindings
 
 
 def destinations(weights, keys=KEYS):
@@ -44,6 +46,14 @@ def test_only_the_keys_of_a_destination_move_when_it_comes_or_goes():
     without = destinations({"a": 1, "c": 3})
     with_it = destinations({"c": 3, "b": 2, "a": 1})
     assert {new for old, new in zip(without, with_it) if old != new} == {"b"}
+
+
+def test_the_heaviest_binding_of_a_destination_counts_until_it_is_removed():
+    bindings, heavy = hashed({"a": 1, "b": 2}), AmqpBindingRecord(destination="a", routing_key="9")
+    for change, weight in (bindings.add, 9), (bindings.remove, 1):
+        change(heavy, 2)
+        chosen = [bindings.matching([key], {}, {})[0].destination for key in KEYS[:100]]
+        assert chosen == destinations({"a": weight, "b": 2}, KEYS[:100])
 
 
 def test_every_process_and_release_chooses_the_same():

@@ -54,3 +54,14 @@ def test_an_enum_in_a_key_finds_what_its_number_has_stored(key_of):
     names = [f"topic-{number}" for number in range(500)]  # more than one leaf holds
     made = PersistentMap({key_of(2, name): name for name in names})
     assert [made.get(key_of(ResourceType.TOPIC, name)) for name in names] == names
+
+
+@pytest.mark.parametrize("size", [5, 128, 5000])
+def test_the_difference_of_two_versions_leads_from_either_to_the_other(size):
+    first = PersistentMap({number: str(number) for number in range(size)})
+    second = first.updated({1: None, 2: "changed", -1: "new", -2: "new"})
+    for before, after in (first, second), (second, first):
+        removed, added = after.difference_from(before)
+        assert removed.items() <= before.items()
+        assert {key: value for key, value in before.items() if key not in removed} | added == dict(after)
+        assert len(added) <= 130
