@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
@@ -198,6 +198,7 @@ async def _consume(options: argparse.Namespace, decoder: RecordDecoder | None) -
     servers, client_id, security = target_of(options)
     from odradek.client.cli.records.pipe_tracking import TrackedOutput
     from odradek.client.consumer import Consumer
+    from odradek.client.errors import InvalidRecordError
 
     reads: dict[str, Any] = {}
     ends: dict[TopicPartition, int] = {}
@@ -254,7 +255,25 @@ async def _consume(options: argparse.Namespace, decoder: RecordDecoder | None) -
             if output is not None:
                 _acknowledge(consumer, output.begun())
             raise
+        except InvalidRecordError:
+            await _name_lost_objects(options, consumer)
+            raise
     return exits.OK
+
+
+async def _name_lost_objects(options: argparse.Namespace, consumer: Consumer) -> None:
+    """Name the unreadable objects of tiered storage at which the consumer stands, if the cluster tells."""
+    from odradek.client.doctor.tier_rules import describe_unreadable
+    from odradek.client.errors import OdradekError
+
+    positions = {(tp.topic, tp.partition): consumer.position(tp) for tp in consumer.assignment}
+    with suppress(OdradekError):
+        async with open_admin(options) as admin:
+            async for one in admin.list_tiers():
+                position = positions.get((one.topic, one.partition), -1)
+                for lost in one.unreadable:
+                    if lost.start_offset <= position < lost.end_offset:
+                        complain(f"{one.topic}/{one.partition} lacks {describe_unreadable(lost)}")
 
 
 async def _seek_ends(

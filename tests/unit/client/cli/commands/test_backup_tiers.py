@@ -215,6 +215,11 @@ def test_consume_names_the_object_that_it_waits_for_and_reads_the_other_topics(
     assert "from events/0 at offset 2" in said.err
     assert re.search(f"events/0 waits at offset 2: .*{name}: it is in a storage class", caplog.text)
 
+    stores.refused = {name: FileNotFoundError}
+    monkeypatch.setattr(consume, "_IDLE_POLLS", 60)
+    said = sites.run("consume events -e -f %o,", sites.source, exits.FAILED)
+    assert said.out == "0,1," and "events/0 lacks offsets 2 to 3 (object " in said.err and name in said.err
+
 
 def test_a_restore_waits_for_slow_uploads(sites, stores, monkeypatch):
     sites.write_history()
