@@ -262,6 +262,17 @@ def test_a_new_leader_finds_unreadable_objects_without_a_consumer(error):
 
 
 @pytest.mark.ci
+def test_a_read_of_an_object_that_is_back_ends_its_finding_before_the_next_check():
+    with patch.object(lost_objects.LostObjects, "check"), filled() as stage:
+        with refusing(stage, stage.objects("t"), FileNotFoundError):
+            stage.fetch("t", 0, max_wait_ms=500)
+        stage.wait(3)
+        assert stage.tiers().unreadable
+        assert stage.fetch("t", 0, max_wait_ms=500).offsets
+        assert not stage.tiers().unreadable
+
+
+@pytest.mark.ci
 def test_a_search_of_many_objects_finds_the_oldest_that_are_archived():
     with filled() as stage, refusing(stage, stage.objects("t")[:2], ArchivedFileError):
         with patch.object(lost_objects, "_SAMPLES", 1):

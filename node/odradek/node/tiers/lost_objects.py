@@ -38,6 +38,7 @@ _SAMPLES: Final = 1000
 _LISTING_TIMEOUT_S: Final = 300.0
 _FAILED_READS_MAX: Final = 32
 """At each check, lost objects are read again in turn, until so many have failed. They may have been put back."""
+_OF_WHOLE_OBJECT: Final = (unreadable.MISSING, unreadable.ARCHIVED, unreadable.DENIED)
 
 _Object = tuple[TierKey, RemoteObject]
 _ReadError = OSError | CorruptObjectError
@@ -156,7 +157,10 @@ class LostObjects:
 
     def _on_read(self, read: ObjectRange) -> None:
         finding = self._lost.get((read.key, read.remote)) if self._lost else None
-        if finding is not None and isinstance(finding.failed, ObjectRange) and read.covers(finding.failed):
+        if finding is None:
+            return
+        is_covered = isinstance(finding.failed, ObjectRange) and read.covers(finding.failed)
+        if is_covered or finding.reason in _OF_WHOLE_OBJECT:
             del self._lost[read.key, read.remote]
 
     def _on_doubt(self, failed: ObjectRange, error: OSError) -> None:

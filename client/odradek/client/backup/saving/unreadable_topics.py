@@ -17,8 +17,9 @@ from odradek.v1.backup_service_pb2 import TopicSnapshot
 
 AWAY_S: Final = 35.0
 """For how long a backup waits for the store. A node repeats a request without an answer after 30 s."""
-RETRY_S: Final = 1.5
-"""For how long it waits for an object that is known to be unreadable, or once the store has turned out to be away."""
+RETRY_S: Final = 2.0
+"""For how long it waits for an object that is known to be unreadable, or once the store has turned out to be away.
+A node repeats its last error for a moment, even if the object is back."""
 
 
 class TopicLeftOutError(Exception):
@@ -44,7 +45,8 @@ class UnreadableTopics:
         """Hear of a fetch that has brought no records. Raises TopicLeftOutError unless it is to be repeated."""
         self.raise_if_left_out(topic)
         is_damaged = error.reason == "CORRUPT_MESSAGE"
-        if waited_s < RETRY_S and not is_damaged:
+        if waited_s < RETRY_S:
+            error.is_retriable = True
             return
         cause = (await UnreadableRanges.look_up(self._calls.send, topic.name)).cause(index, offset)
         if not cause and not is_damaged:
