@@ -189,7 +189,7 @@ class HeadersMatcher(TrieMatcher):
         return [conditions] if mode.startswith("all") else [(one,) for one in conditions]
 
     def _ends(self, routing_keys: Sequence[str], headers: Table) -> list[_TrieNode]:
-        met = {_condition(name, one, _NAN_OF_MESSAGE) for name, one in headers.items()}
+        met: set[Hashable] = {_condition(name, one, _NAN_OF_MESSAGE) for name, one in headers.items()}
         met.update(headers)
         ends, left = [], [self._root]
         while left:
