@@ -3,7 +3,7 @@
 from functools import partial
 
 from tests.bench.definitions import KAFKA, OF_THE_RATE, Line, Load, Runs, Scenario
-from tests.bench.tiers import history, many_objects, writes
+from tests.bench.tiers import downloads, history, many_objects, writes
 
 _SHAPES = {"1 partition": history.ONE_PARTITION, "100 partitions": history.MANY_PARTITIONS}
 _LIMIT_MB = history.MEMORY_LIMIT_BYTES / 1e6
@@ -95,6 +95,47 @@ MINIO = Scenario(
     ],
 )
 
+_SMALL = partial(downloads.with_librdkafka, fetch_queue_backoff_ms=10)
+_PASSES = {
+    "defaults": ("librdkafka's defaults", downloads.with_librdkafka, 1),
+    "128k": ("Fetches of 128 KiB", partial(_SMALL, max_partition_fetch_bytes=128 << 10), 1),
+    "16k": ("Fetches of 16 KiB", partial(_SMALL, max_partition_fetch_bytes=16 << 10), 1),
+    "two": ("Each of two such consumers", partial(_SMALL, max_partition_fetch_bytes=16 << 10), 2),
+    "consume": ("`odradek consume`", downloads.with_the_command, 1),
+    "backup": ("A backup", downloads.with_a_backup, 1),
+}
+
+DOWNLOADS = Scenario(
+    f"Downloads for {downloads.PARTITIONS} partitions, with a cache of 32 MiB",
+    [
+        *(
+            Load(
+                f"downloads-{name}",
+                partial(downloads.one_pass, read=read, readers=readers),
+                [
+                    Line(f"{words}: bytes against the data", "times", bound=1.2),
+                    Line(f"{words}: requests for each MB", "requests", bound=2),
+                    Line(f"{words}: rate", "MB/s"),
+                ],
+                [],
+                Runs.ONCE,
+            )
+            for name, (words, read, readers) in _PASSES.items()
+        ),
+        Load(
+            "downloads-scrapes",
+            downloads.scrapes,
+            [
+                Line("The first ten scrapes beside three stopped groups", "MB"),
+                Line("The next ten", "MB", bound=1),
+            ],
+            [],
+            Runs.ONCE,
+        ),
+    ],
+    properties=downloads.SETTINGS,
+)
+
 MEMORY = Scenario(
     f"Memory under a limit of {_LIMIT_MB:.0f} MB",
     [
@@ -134,4 +175,4 @@ STARTS = Scenario(
     ],
 )
 
-SCENARIOS = [WRITES, FOLDER, MINIO, MEMORY, STARTS]
+SCENARIOS = [WRITES, FOLDER, MINIO, DOWNLOADS, MEMORY, STARTS]

@@ -14,7 +14,7 @@ from tests.bench.stage import PATIENCE_S, Stage
 from tests.bench.tiers.slow_link import SlowLink
 from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.minio import s3_server
-from tests.support.processes.servers import HOST, ApacheKafka
+from tests.support.processes.servers import HOST, ApacheKafka, quiet_ports
 from tests.support.waiting import wait_until
 
 from odradek.jepsen.db.kafka_jars import tiered_storage_properties
@@ -29,12 +29,13 @@ _OF_KAFKA = {"remote.log.manager.task.interval.ms": "100"}
 
 
 class TieredStage(Stage):
-    """One node, and the folder that has its objects. With MinIO, its requests pass `link`."""
+    """One node, and the folder that has its objects. With MinIO, it has a `link` to that, and two more ports."""
 
     def __init__(self, cluster: Cluster, scale: float, store: Path, link: SlowLink | None = None) -> None:
         super().__init__(cluster, scale)
         self.store = store
         self.link = link
+        self.grpc_port = self.http_port = 0
 
     def segment_bytes(self, full_bytes: int = SEGMENT_BYTES) -> int:
         """A size of segments at this scale. Kafka allows none below 1 MiB."""
@@ -97,7 +98,17 @@ def on_minio(folder: Path, settings: Mapping[str, str], scale: float) -> Iterato
     """Odradek's stage, by its column."""
     with _emptied(folder), s3_server(folder / "minio") as variables:
         minio_port = int(variables["AWS_ENDPOINT_URL"].rpartition(":")[2])
-        with SlowLink(minio_port) as link, new_node(folder, "s3://backups/tiers", settings) as cluster:
-            with patch.dict(os.environ, variables, AWS_ENDPOINT_URL=f"http://{HOST}:{link.port}"):
-                cluster.start()
-            yield {ODRADEK: TieredStage(cluster, scale, folder / "minio" / "backups", link)}
+        grpc_port, http_port = quiet_ports(2)
+        listeners = {
+            "odradek.grpc.listener": f"{HOST}:{grpc_port}",
+            "odradek.http.listener": f"{HOST}:{http_port}",
+        }
+        with (
+            SlowLink(minio_port) as link,
+            new_node(folder, "s3://backups/tiers", listeners | dict(settings)) as cluster,
+            patch.dict(os.environ, variables, AWS_ENDPOINT_URL=f"http://{HOST}:{link.port}"),
+        ):
+            cluster.start()
+            stage = TieredStage(cluster, scale, folder / "minio" / "backups", link)
+            stage.grpc_port, stage.http_port = grpc_port, http_port
+            yield {ODRADEK: stage}

@@ -1,4 +1,4 @@
-"""A relay that delays and counts the requests to an HTTP server, as if the server were far away.
+"""A relay that delays the requests to an HTTP server, as if it were far away, and counts requests and bytes.
 
 Bodies pass through a pipe with `splice`, so Python neither copies them nor holds the GIL meanwhile.
 """
@@ -27,6 +27,7 @@ class SlowLink:
         self.port: int = self._listener.getsockname()[1]
         self.delay_s = 0.0
         self.requests = 0
+        self.received_bytes = 0
 
     def __enter__(self) -> Self:
         threading.Thread(target=self._accept, daemon=True).start()
@@ -46,28 +47,35 @@ class SlowLink:
         is_answered = threading.Event()
         is_answered.set()
 
-        def before_sending() -> None:
+        def before_sending(size: int) -> None:
             if is_answered.is_set():
                 is_answered.clear()
                 with self._counting:
                     self.requests += 1
                 time.sleep(self.delay_s)
 
+        def before_receiving(size: int) -> None:
+            is_answered.set()
+            with self._counting:
+                self.received_bytes += size
+
         with client, socket.create_connection((HOST, self._server_port)) as server:
-            responses = threading.Thread(target=_pass_on, args=[server, client, is_answered.set], daemon=True)
+            responses = threading.Thread(
+                target=_pass_on, args=[server, client, before_receiving], daemon=True
+            )
             responses.start()
             _pass_on(client, server, before_sending)
             responses.join()
 
 
-def _pass_on(source: socket.socket, target: socket.socket, before_sending: Callable[[], None]) -> None:
+def _pass_on(source: socket.socket, target: socket.socket, before_sending: Callable[[int], None]) -> None:
     """Copies one direction of a connection until it ends, and then ends the other."""
     target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     outlet, inlet = os.pipe()
     fcntl.fcntl(inlet, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
     with contextlib.suppress(ConnectionError):
         while size := os.splice(source.fileno(), inlet, _PIPE_BYTES):
-            before_sending()
+            before_sending(size)
             while size:
                 size -= os.splice(outlet, target.fileno(), size)
     os.close(outlet)

@@ -1,7 +1,7 @@
 """`make bench SUITE=tiers`: tiered storage, beside Kafka with the plug-in of its own tests.
 
-Start reading at `loads`, which lists what is measured and the targets. `writes`, `history` and `many_objects` have the
-loads, which run on the brokers of `nodes`.
+Start reading at `loads`, which lists what is measured and the targets. `writes`, `history`, `downloads` and
+`many_objects` have the loads, which run on the brokers of `nodes`.
 """
 
 import argparse
@@ -62,7 +62,7 @@ def _has_rival(scenario: Scenario) -> bool:
 
 
 def _needs_minio(scenario: Scenario) -> bool:
-    return scenario.title == loads.MINIO.title
+    return scenario.title in (loads.MINIO.title, loads.DOWNLOADS.title)
 
 
 def _facts(options: argparse.Namespace) -> dict[str, str]:

@@ -23,6 +23,7 @@ LOADS = {load.name: load for scenario in loads.SCENARIOS for load in scenario.lo
         pytest.param("memory", marks=pytest.mark.long),
         pytest.param("start-1000", marks=pytest.mark.long),
         pytest.param("minio-seek", marks=pytest.mark.long),
+        pytest.param("downloads-consume", marks=pytest.mark.long),
     ],
 )
 @pytest.mark.timeout(600)
@@ -44,7 +45,7 @@ def test_the_link_delays_and_counts_a_request_once_however_many_pieces_it_has():
                     sender.sendall(b"x")
                     assert receiver.recv(1) == b"x"
             assert time.monotonic() - began_s >= 2 * link.delay_s
-    assert link.requests == 2
+    assert (link.requests, link.received_bytes) == (2, 2)
 
 
 @pytest.mark.parametrize(("share", "verdict"), [(0.95, True), (0.85, False)])
