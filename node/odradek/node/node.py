@@ -397,6 +397,7 @@ class Node:
         self.replicas.on_stale_leader = self.tiers.stale_leaders.begin
         for log_dir in self.log_dirs.dirs:
             log_dir.on_roll = self.tiers.on_roll
+            log_dir.writability.on_short = partial(self.tiers.room.on_short, log_dir)
 
     def _make_fault_detection(self) -> None:
         """Construct what tells the controller of this node's sick links and disks."""

@@ -47,6 +47,8 @@ class TierClient:
         self._verdict = verdict
         self._asked: Address | None = None
         """The node that has got the latest request."""
+        self.value_bytes = 0
+        """If set, each batch is one record of this size."""
 
     async def _ask(self, api: str, version: int, **fields: Any) -> Any:
         try:
@@ -77,6 +79,8 @@ class TierClient:
             Record(at, now_ms - random.randrange(500), None, random.randbytes(random.choice([8, 60])))
             for at in range(random.choice([1, 1, 2, 4]))
         ]
+        if self.value_bytes:
+            records = [Record(0, now_ms, None, bytes(self.value_bytes))]
         return bytes(build_batch(records, **producer))
 
 

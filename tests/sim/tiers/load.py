@@ -28,6 +28,7 @@ from tests.support.clients.kafka_messages import build
 from odradek.node.metadata.image import ResourceType
 from odradek.node.tiers import cache, object_format, uploads
 from odradek.proto.kafka.api import ApiKey, request_class, response_class
+from odradek.storage.segment import sizing
 
 if TYPE_CHECKING:
     from tests.sim.world import World
@@ -40,6 +41,8 @@ _LASTING: Final = [*_CLEAN, (UNCLEAN, 0)]
 _ALL: Final = [*_LASTING, (PASSING, 0)]
 _ENABLE: Final = "remote.storage.enable"
 _PATIENCE_S: Final = 60
+_RESUME_S: Final = 30
+_DAY_MS: Final = 86_400_000
 
 
 class TierLoad:
@@ -60,7 +63,11 @@ class TierLoad:
         world.cluster.bucket = self._bucket
         self._watch = TierWatch(world, self._bucket, _ALL, delete_delay_ms)
         self._segment_bytes = random.choice([700, 1_500])
+        self._is_left_to_room = random.random() < 0.25
+        """Whether KEPT has large segments and a long local retention, so that only a lack of room frees its disks."""
+        self._quiet_until_us = dict.fromkeys(_ALL, 0)
         self._configs = {topic: self._draw_configs(topic) for topic, _ in _ALL}
+        world.patches.setattr(sizing, "_SMALL_OBJECT_OPEN_MS_MIN", random.choice([300, 1_500]))
         world.patches.setattr(object_format, "BLOCK_BYTES", random.choice([150, 500]))
         world.patches.setattr(uploads, "TIERED_BYTES_MAX", random.choice([600, 1 << 20]))
         world.patches.setattr(cache, "_BYTES_MAX", random.choice([1, 4, 1_000]) * cache._ENTRY_BYTES)
@@ -74,7 +81,10 @@ class TierLoad:
             "file.delete.delay.ms": 0,
             "message.timestamp.after.max.ms": 1 << 40,
         }
-        local = [{"local.retention.ms": 700}, {"local.retention.bytes": 1}, {"local.retention.bytes": 2_000}]
+        local = [{"local.retention.ms": 700}, *({"local.retention.bytes": size} for size in (0, 1, 2_000))]
+        if topic == KEPT and self._is_left_to_room:
+            del configs["internal.segment.bytes"]
+            local = [{"local.retention.ms": _DAY_MS}]
         configs |= random.choice(local)
         if topic == KEPT and random.random() < 0.3:
             configs[_ENABLE] = "false"  # until `_enable_tiers`
@@ -125,8 +135,10 @@ class TierLoad:
 
         async def run() -> None:
             while not self._is_stopping:
-                with suppress(Unanswered):
-                    await step(actor)
+                is_quiet = self._world.scheduler.now_us < self._quiet_until_us[tp]
+                if not (is_quiet and step in (Writer.write, Aborter.transact)):
+                    with suppress(Unanswered):
+                        await step(actor)
                 await client.pause(pause_ms // 10, pause_ms)
 
         self._world._spawn(client.loop, run, self._world.producing)
@@ -156,6 +168,8 @@ class TierLoad:
         if len(self._world.cluster.brokers) > 1:
             faults += [self._elect_laggard] * random.randint(0, 1) + [self._lose_records] * 2
         faults += [self._swap_bucket] * random.randint(0, 1)
+        faults += [self._go_quiet] * random.randint(0, 4)
+        faults += [self._crowd_disk] * random.randint(0, 4 if self._is_left_to_room else 1)
         for fault in faults:
             nemesis.later(random.randrange(10 * SECOND_US), fault)
         if random.random() < 0.3:
@@ -184,13 +198,31 @@ class TierLoad:
         self._outage = Trouble(self._random.choice([Symptom.FAILING, Symptom.HANGING]))
         self._bucket.begin(self._outage)
 
+    def _go_quiet(self) -> None:
+        """Give a partition no new records for a while, and perhaps strike a leader once its replicas are empty."""
+        tp = self._random.choice(_LASTING)
+        self._world.verdict.count("fault quiet partition")
+        self._quiet_until_us[tp] = self._world.scheduler.now_us + 5 * SECOND_US
+        if self._random.random() < 0.5:
+            self._world.nemesis.later(3 * SECOND_US, partial(self._strike_leader, tp))
+
+    def _crowd_disk(self) -> None:
+        """Shrink a broker's volume for a while, so that it is short of room or full."""
+        nemesis = self._world.nemesis
+        disk = self._random.choice(self._world.cluster.brokers).disk
+        self._world.verdict.count("fault crowded disk")
+        disk.capacity = int(disk.used_bytes * self._random.choice([1.04, 1.15, 1.3]))
+        enlarge = partial(setattr, disk, "capacity", None)
+        nemesis.later(self._random.randint(SECOND_US, 4 * SECOND_US), enlarge)
+        nemesis.at_end.append(enlarge)
+
     def _leader_of(self, tp: TopicPartition) -> Node | None:
         leader = self._watch.image.partition(*tp).leader
         return next((node for node in self._world.cluster.brokers if node.node_id == leader), None)
 
-    def _strike_leader(self) -> None:
+    def _strike_leader(self, tp: TopicPartition | None = None) -> None:
         nemesis = self._world.nemesis
-        if node := self._leader_of(self._random.choice(_CLEAN)):
+        if node := self._leader_of(tp or self._random.choice(_CLEAN)):
             strikes = [nemesis.kill, nemesis.cut_power, nemesis.stop, nemesis.isolate, nemesis.freeze]
             self._random.choice(strikes)(node)
 
@@ -236,10 +268,46 @@ class TierLoad:
             _PATIENCE_S,
             "I6 every transaction ends",
         )
+        if self._is_left_to_room:
+            self._fill_disks()
         self._wait_for_none("T9 uploads and local retention catch up", self._lagging_replicas)
+        self._wait_for_none("T11 a quiet partition leaves all disks", self._occupied_replicas)
         world.finish("all tiered records are read", self._read_all, _PATIENCE_S)
         self._wait_for_none("T9 retention catches up", self._excess_records)
         self._wait_for_none("T9 the bucket equals the rows", partial(rest.stray_objects, watch, self._bucket))
+
+    def _fill_disks(self) -> None:
+        """Fill small volumes with records while the bucket is away. Then they must take as much again."""
+        world = self._world
+        disks = [node.disk for node in world.cluster.brokers]
+        room = max(disk.used_bytes for disk in disks) + 200_000
+        for disk in disks:
+            disk.capacity = disk.used_bytes + room
+        batch_bytes = min(room // 30, 500_000)
+        outage = Trouble(Symptom.FAILING)
+        self._bucket.begin(outage)
+        world.finish("records fill the disks", partial(self._write_until_full, batch_bytes), _PATIENCE_S)
+        self._bucket.end(outage)
+        writing = partial(self._write_batches, batch_bytes, room // batch_bytes)
+        world.finish("writes resume on full disks (T12)", writing, _RESUME_S)
+        world.verdict.count("full disks freed by tiers")
+        for disk in disks:
+            disk.capacity = None
+
+    async def _write_until_full(self, batch_bytes: int, client: Client) -> None:
+        writer = Writer(client, self._watch, self._world.verdict, (KEPT, 0))
+        writer.value_bytes = batch_bytes
+        brokers = self._world.cluster.brokers
+        while not any(one.writability.is_full for node in brokers for one in rest.directories_of(node)):
+            with suppress(Unanswered):
+                await writer.write()
+            await asyncio.sleep(0.02)
+
+    async def _write_batches(self, batch_bytes: int, count: int, client: Client) -> None:
+        writer = Writer(client, self._watch, self._world.verdict, (KEPT, 0))
+        writer.value_bytes = batch_bytes
+        for _ in range(count):
+            await _until_answered(writer.write)
 
     def _excess_records(self) -> Iterator[str]:
         return rest.excess_records(self._watch, (EXPIRING, 0), self._segment_bytes)
@@ -247,6 +315,12 @@ class TierLoad:
     def _lagging_replicas(self) -> Iterator[str]:
         for tp in _LASTING:
             yield from rest.lagging_replicas(self._watch, self._world.cluster, tp)
+
+    def _occupied_replicas(self) -> Iterator[str]:
+        for tp in _LASTING:
+            configs = self._configs[tp[0]]
+            if configs.get("local.retention.ms") == "700" or configs.get("local.retention.bytes") == "0":
+                yield from rest.occupied_replicas(self._watch, self._world.cluster, tp)
 
     def _wait_for_none(self, invariant: str, find: Callable[[], Iterator[str]]) -> None:
         world = self._world

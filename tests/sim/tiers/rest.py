@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from itertools import pairwise
+from typing import Final
 
 from tests.sim.cluster import Cluster, Node
 from tests.sim.history import TopicPartition
@@ -11,10 +12,18 @@ from tests.sim.tiers.faulty_bucket import FaultyBucket
 from tests.sim.tiers.watch import EXPIRING, TierWatch, local_batches, segment_files
 
 from odradek.node.partition.partition import LocalPartition
+from odradek.storage.directory.log_dir import LogDirectory
+
+_BRIEF_MS: Final = 60_000
+"""A shorter local retention is over before the end of a seed."""
 
 
 def replica_on(node: Node, tp: TopicPartition) -> LocalPartition | None:
     return None if node.broker is None else node.broker._node.replicas.opened().get(tp)
+
+
+def directories_of(node: Node) -> list[LogDirectory]:
+    return [] if node.broker is None else node.broker._node.log_dirs.dirs
 
 
 def stray_objects(watch: TierWatch, bucket: FaultyBucket) -> Iterator[str]:
@@ -72,6 +81,15 @@ def lagging_replicas(watch: TierWatch, cluster: Cluster, tp: TopicPartition) -> 
             yield f"{tp} has segments below offset {start} on {node}"
 
 
+def occupied_replicas(watch: TierWatch, cluster: Cluster, tp: TopicPartition) -> Iterator[str]:
+    """Yield the replicas of a partition that have records in their files."""
+    for node in cluster.brokers:
+        if node.node_id in watch.image.partition(*tp).replicas:
+            partition = replica_on(node, tp)
+            if partition is None or any(map(node.disk.size, segment_files(node, partition).values())):
+                yield f"{tp} has records on {node}"
+
+
 def _lagging_leader(watch: TierWatch, node: Node, leader: LocalPartition) -> Iterator[str]:
     files = segment_files(node, leader)
     stored_end = watch.row((leader.topic_id, leader.index)).end_offset
@@ -79,5 +97,6 @@ def _lagging_leader(watch: TierWatch, node: Node, leader: LocalPartition) -> Ite
         yield f"{leader} is stored up to {stored_end}, and has closed segments up to {max(files)}"
     sizes = [size for path in files.values() if (size := node.disk.size(path))]
     config = leader.log.config
-    if len(sizes) > 1 and (config.local_retention_ms >= 0 or sum(sizes[1:]) >= config.local_retention_bytes):
+    is_too_old = 0 <= config.local_retention_ms < _BRIEF_MS
+    if len(sizes) > 1 and (is_too_old or 0 <= config.local_retention_bytes <= sum(sizes[1:])):
         yield f"{leader} keeps segments of {sizes} bytes on its leader"

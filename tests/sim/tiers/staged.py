@@ -105,6 +105,11 @@ class TieredStage(Stage):
     def objects(self, name):
         return sorted(one for one in self.bucket.objects if one.startswith(self.topic_ids[name].hex()))
 
+    def local_bytes(self, name, node=None):
+        """Return the size of the segment files that a node has of a topic, even if they wait for their removal."""
+        disk = (node or self.node).disk
+        return sum(disk.size(path) for path in disk.files() if f"/{name}-0/" in path and ".log" in path)
+
     def listed(self, name, timestamp, to=None, **more):
         topics = [{"name": name, "partitions": [{"timestamp": timestamp, **more}]}]
         return self.ask("LIST_OFFSETS", to=to, replica_id=-1, topics=topics).topics[0].partitions[0]

@@ -148,7 +148,7 @@ def test_old_reads_get_a_retriable_error_while_the_bucket_is_away(stage):
 
     stage.bucket.is_away = False
     stage.wait(30)
-    assert stage.offset("t", EARLIEST_LOCAL) == 25
+    assert stage.offset("t", EARLIEST_LOCAL) == 30
     assert stage.read_from("t", 0) == list(range(30))
 
 
@@ -244,7 +244,7 @@ def test_random_reads_and_searches_stay_within_the_memory_limit(monkeypatch):
     with TieredStage(
         {"queued.max.request.bytes": limit_bytes, "socket.request.max.bytes": limit_bytes}
     ) as stage:
-        stage.create_tiered("t", {"internal.segment.bytes": 50_000})
+        stage.create_tiered("t", {"internal.segment.bytes": 50_000, "local.retention.bytes": 50_000})
         began_ms = stage.now_ms()
         for number in range(300):
             stage.write("t", bytes(9000), age_ms=stage.now_ms() - (began_ms + number))
@@ -275,6 +275,7 @@ def test_a_fetch_of_many_partitions_loads_only_some_at_a_time(stage, monkeypatch
     for name in names:
         stage.create_tiered(name)
         stage.fill(name, 6)
+    stage.wait(10)  # for the uploads of the last segments
     stage.bucket.hanging = ""
     stage.bucket.requests.clear()
     stage.fetch_all(dict.fromkeys(names, 0), max_wait_ms=500)

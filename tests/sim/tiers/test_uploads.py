@@ -71,9 +71,9 @@ def test_the_whole_retention_holds_during_an_outage(stage, outage):
 
     vars(stage.bucket).update(is_away=False, hanging=None)
     stage.wait(DELETE_DELAY_S + 25)
-    assert stage.offset("t", EARLIEST_LOCAL) == 60
+    assert stage.offset("t", EARLIEST_LOCAL) == 62
     assert stage.read_from("t", 45) == list(range(45, 62))
-    assert len(stage.objects("t")) == 3
+    assert len(stage.objects("t")) == 4
 
 
 def test_the_size_limit_counts_each_record_once(stage):
@@ -89,7 +89,7 @@ def test_records_leave_the_disk_and_then_the_bucket_by_age(stage):
     stage.fill("t", 12)
     assert (stage.offset("t", LATEST_TIERED), stage.offset("t", EARLIEST_LOCAL)) == (9, 0)
     stage.wait(20)
-    assert (stage.offset("t", EARLIEST), stage.offset("t", EARLIEST_LOCAL)) == (0, 10)
+    assert (stage.offset("t", EARLIEST), stage.offset("t", EARLIEST_LOCAL)) == (0, 12)
     stage.wait(40)
     assert stage.offset("t", EARLIEST) == stage.offset("t", LATEST) == 12
     stage.wait(DELETE_DELAY_S + 2)
@@ -106,14 +106,7 @@ def test_a_timestamp_in_the_future_keeps_no_segment_on_the_disk(stage):
     stage.fill("t", 11)
     assert stage.offset("t", EARLIEST_LOCAL) == 0
     stage.wait(20)
-    assert (stage.offset("t", EARLIEST), stage.offset("t", EARLIEST_LOCAL)) == (0, 10)
-
-
-def test_the_last_segment_with_records_stays_local(stage):
-    stage.create("t", TIERED | {"retention.ms": 100_000})
-    stage.fill("t", 3)
-    stage.wait(30)
-    assert (stage.offset("t", LATEST_TIERED), stage.offset("t", EARLIEST_LOCAL)) == (2, 0)
+    assert (stage.offset("t", EARLIEST), stage.offset("t", EARLIEST_LOCAL)) == (0, 12)
 
 
 def test_a_topic_that_gets_tiers_later_begins_at_its_start(stage):

@@ -216,6 +216,8 @@ class TierWatch:
         ):
             return  # it does not know of its successor yet
         end = partition.log.log_end_offset
+        if 0 < end == partition.log.log_start_offset:
+            self._verdict.count("leaders with an empty local log")
         differing = twin.first_difference(local_batches(node, partition, partition.log.log_start_offset))
         self._verdict.check(
             end >= twin.end_offset and differing is None,

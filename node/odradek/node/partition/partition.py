@@ -47,6 +47,7 @@ class LocalPartition:
         "topic",
         "topic_id",
         "traffic",
+        "unwanted_end",
         "visible_bytes",
     )
 
@@ -84,6 +85,8 @@ class LocalPartition:
         """For each follower: the first offset of the records last sent to it, and how often in a row they were sent."""
         self.is_lag_watched = False
         """Whether `IsrTracker` has scheduled a check for lagging followers."""
+        self.unwanted_end = 0
+        """On the leader of a tiered partition: some replica's disk has no room for the records below it."""
         self.on_durable: Callable[[LocalPartition], None] | None = None
         """On a follower: called when more of the log is on disk."""
 

@@ -6,7 +6,7 @@ The log keeps one start offset, the local one. What lies before it is a list of 
 Begin with `service`, which connects the parts. `uploads` writes objects in the format of `object_format`, at the speed
 that `pace` allows. `retention` frees both tiers, and `deletion` removes dropped objects. `reads` and `search` serve
 consumers from `cache`, which `store_reader` fills as `load_plan` decides.
-`status` and `lost_objects` have what an operator sees.
+`status` and `lost_objects` have what an operator sees. `room` frees a short disk, as `room_plan` chooses.
 `filling` makes a restore wait for the uploads. `stale_leaders` handles a leader that lacks stored records.
 `threaded_store` calls a bucket or a `folder_store`, which `probe` tests before its first use. `marked_store`
 refuses any store but the cluster's own.

@@ -50,6 +50,8 @@ def needs_full_speed(partition: LocalPartition, start: int, behind_ms: int) -> b
     config = partition.log.config
     if behind_ms >= PACED_MS_MAX or config.restore_id:  # a restore waits for its uploads
         return True
+    if start < partition.unwanted_end or partition.log.log_dir.writability.lacking_bytes:
+        return True
     local = partition.log.local
     assert local is not None, f"{partition} has a segment, but is not loaded"
     oldest = local.segments.number_of(start)

@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 from odradek.common.slices import Steps
 from odradek.node.metadata.tiers import TierImage
+from odradek.storage.directory.partition_offsets import PartitionOffsets
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.retention import SegmentSummary
 from odradek.storage.log_config import LogConfig
@@ -66,16 +67,22 @@ def expired_end(local: LocalLog, config: LogConfig, tier: TierImage, now_ms: int
 def freed_end(local: LocalLog, config: LogConfig, tier: TierImage, now_ms: int) -> Steps[int]:
     """Return the offset below which the local segments are stored and exceed the local retention, or 0.
 
-    The last segment with records stays, because replicas compare the leader epoch of their last batch."""
+    That may be the log's end. An empty log needs no leader epoch, because every later leader continues the stored
+    records (`partition/tier_fit`), and a follower that may differ before them starts over (`follower/catch_up`)."""
     segments = [one for one in local.segments if one.size and one.next_offset > local.offsets.log_start]
     size = sum(segment.size for segment in segments)
     limits = _Limits(config.local_ms, config.local_bytes, size, now_ms)
-    stored_end = min(tier.end_offset, local.offsets.last_stable)
-    for segment in segments[:-1]:
-        if segment.next_offset > stored_end or not limits.deletes(_local_summary(local, segment, now_ms)):
+    end = stored_end(local.offsets, tier)
+    for segment in segments:
+        if segment.next_offset > end or not limits.deletes(_local_summary(local, segment, now_ms)):
             break
         yield
     return limits.end_offset
+
+
+def stored_end(offsets: PartitionOffsets, tier: TierImage) -> int:
+    """Return the offset below which a replica's records may leave its disk."""
+    return min(tier.end_offset, offsets.last_stable)
 
 
 def _local_summary(local: LocalLog, segment: Segment, now_ms: int) -> SegmentSummary:

@@ -1,8 +1,8 @@
 """Connects the parts of tiered storage on a broker, and decides when a partition is visited.
 
-A visit applies retention and begins uploads. It follows an election, a change of the topic's configs, a new segment and
-each change of the partition's row. All partitions get one at each `log.retention.check.interval.ms`. Visits never wait
-for the store.
+A visit applies retention and begins uploads. It follows an election, a change of the topic's configs, a new segment, a
+shortage of room and each change of the partition's row. All partitions get one at each
+`log.retention.check.interval.ms`. Visits never wait for the store.
 """
 
 from __future__ import annotations
@@ -26,7 +26,8 @@ from odradek.node.tiers.lost_objects import LostObjects
 from odradek.node.tiers.marked_store import MarkedStore
 from odradek.node.tiers.ports import TierPorts
 from odradek.node.tiers.reads import RemoteReads
-from odradek.node.tiers.retention import RetentionRule, expired_end, freed_end
+from odradek.node.tiers.retention import RetentionRule, expired_end, freed_end, stored_end
+from odradek.node.tiers.room import Room
 from odradek.node.tiers.row_changes import RowChangeError, RowChanges
 from odradek.node.tiers.search import TierSearch
 from odradek.node.tiers.search_results import SearchResults
@@ -59,6 +60,7 @@ class TierService:
         self.reads = RemoteReads(ports.replicas, self.cache)
         self._search_results = SearchResults(self.cache.bytes_max)
         self.uploads = Uploads(ports, self._rows)
+        self.room = Room(ports, self.on_roll)
         self.stale_leaders = StaleLeaders(ports)
         self.deletion = ObjectDeletion(ports, self._rows)
         self._lost = LostObjects(ports, self.reader, self.cache)
@@ -73,6 +75,7 @@ class TierService:
         for task in self._visits, *self._tasks:
             task.cancel()
         self.uploads.stop()
+        self.room.stop()
         self.stale_leaders.stop()
         self.deletion.stop()
         self._lost.stop()
@@ -256,7 +259,8 @@ class TierService:
             return
         # A new leader's high watermark may still be below the first offset that its predecessor has set.
         first_offset = min(self._replicas.first_offset(partition), partition.replica.high_watermark)
-        start = max(freed, first_offset)
+        stored = stored_end(partition.log.offsets, self._replicas.tier_of(partition))
+        start = max(freed, first_offset, min(partition.unwanted_end, stored))
         if start > partition.log.offsets.log_start:
             self._replicas.delete_before(partition, start)
         self.uploads.consider(partition)

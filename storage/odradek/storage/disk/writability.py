@@ -9,6 +9,9 @@ and stays offline until the process ends.
 A disk counts as full from when it refuses records until a further 5 % (at most 10 GiB) is free and a trial file can be
 written. An empty file keeps that state through a restart, which frees just enough for a few more records.
 
+Well before that, a disk is *short* of room: below a quarter of the volume, at most 4 GiB, but never below what ends the
+full state. Tiered storage then moves records off it (`node/tiers/room`).
+
 A disk hangs when a sync, or a disk call of the directory's worker thread, takes SYNC_MS_MAX. The broker checks that
 each second and at each heartbeat, and log maintenance measures the free space each second.
 """
@@ -16,6 +19,7 @@ each second and at each heartbeat, and log maintenance measures the free space e
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
@@ -25,6 +29,8 @@ from odradek.storage.disk.port import Disk, DiskError, DiskFullError, replace_fi
 ROOM_PART: Final = 20
 ROOM_BYTES_MAX: Final = 10 << 30
 """A full disk has room again when a twentieth of it is free beyond the headroom, or this many bytes."""
+_SHORT_PART: Final = 4
+_SHORT_BYTES_MAX: Final = 4 << 30
 TRIAL_BYTES: Final = 1 << 20
 """The size of a trial file that tests for room, because volumes also run out of inodes and quotas."""
 SYNC_MS_MAX: Final = 5_000
@@ -48,6 +54,8 @@ class Headroom:
     """A queue frees no space after a dead message until its dead letter is written."""
     MARKERS: Final = 0.45
     """Transactions can end whatever the writes above have taken."""
+    CLOSING: Final = 0.25
+    """Closing a segment takes a few blocks for its indexes, and lets tiered storage free it."""
     COMPACTION: Final = 0.1
     """Compaction frees space in the end."""
 
@@ -69,6 +77,11 @@ class Writability:
         self._since_full = _RECENT_MEASURES
         self.allowance = 0
         """The bytes that may be written before the free space is measured again."""
+        self.volume_bytes = 0
+        self.lacking_bytes = 0
+        """How much should be freed, if the last measurement has found the disk short of room. Otherwise 0."""
+        self.on_short: Callable[[], None] = lambda: None
+        """Called after each such measurement."""
         self._synced = -1
         self._waited_ms = 0
         """How long the flusher has been syncing without completing any sync."""
@@ -99,6 +112,7 @@ class Writability:
             return
         self.allowance = 0
         total, free = self._disk.space(self._path)
+        self._note_space(total, free)
         headroom = self._headroom(total)
         if headroom and (
             free - size < part * headroom or not keep_reserve(self._disk, self._path, self._reserve_bytes)
@@ -109,6 +123,19 @@ class Writability:
 
     def _headroom(self, total: int) -> int:
         return min(total // ROOM_PART, 8 * self._reserve_bytes)
+
+    def _end_of_full(self, total: int) -> int:
+        """Return the free bytes from which a full disk has room again."""
+        return self._headroom(total) + min(total // ROOM_PART, ROOM_BYTES_MAX)
+
+    def _note_space(self, total: int, free: int) -> None:
+        self.volume_bytes = total
+        self.lacking_bytes = 0
+        enough = max(min(total // _SHORT_PART, _SHORT_BYTES_MAX), self._end_of_full(total))
+        if free < enough:
+            # A quarter more, so that the next few writes do not make it short again.
+            self.lacking_bytes = enough + enough // 4 - free
+            self.on_short()
 
     def on_refused(self) -> bool:
         """Note that a write found no room. Returns True if the disk has become full just now."""
@@ -168,7 +195,7 @@ class Writability:
         trial = f"{self._path}/{TRIAL_FILE}"
         try:
             total, free = self._disk.space(self._path)
-            wanted = self._headroom(total) + min(total // ROOM_PART, ROOM_BYTES_MAX)
+            wanted = self._end_of_full(total)
             if free < wanted:
                 return f"its disk has {free >> 20} MiB left, and is full until {wanted >> 20} MiB are free"
             self.admit(0, Headroom.PRODUCE)

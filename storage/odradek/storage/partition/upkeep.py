@@ -14,18 +14,21 @@ from itertools import takewhile
 from typing import Final
 
 from odradek.common.slices import Steps, as_long_as
+from odradek.storage.disk.flusher import PathSync
 from odradek.storage.disk.port import DiskError, DiskFullError
+from odradek.storage.disk.writability import BLOCK_BYTES, Headroom
 from odradek.storage.log.arrivals import summary_by_arrival
 from odradek.storage.log.local_log import LocalLog
 from odradek.storage.log.retention import NEVER, SegmentSummary, plan_retention
 from odradek.storage.partition.partition_log import PartitionLog
 from odradek.storage.segment.segment import Segment
-from odradek.storage.segment.sizing import is_too_old
+from odradek.storage.segment.sizing import SMALL_OBJECT_BYTES, is_due_for_upload, is_too_old
 
 logger = logging.getLogger(__name__)
 
 _TRUNCATION_MS: Final = 1000
 """How long retention stays away from a log that is being truncated."""
+_CLOSING_BYTES: Final = 4 * BLOCK_BYTES
 
 _Summarize = Callable[[Segment], SegmentSummary]
 
@@ -66,6 +69,8 @@ def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[boo
     """
     if log.is_retention_due:
         config = log.config
+        if is_due_for_upload(local.active, config, now_ms):
+            yield from close_for_upload(log, local, now_ms)
         _close_old_segment(log, local, now_ms)
     elif log.offsets.log_start <= local.segments[0].base_offset:
         return True
@@ -101,6 +106,8 @@ def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[boo
     yield from log.queue.retire_below(start, now_ms) if log.queue else ()
     if log.log_dir.may_drop_files(log.name) and not local.is_compacting:
         yield from local.drop_swap_mark()
+        if log.config.remote_storage_enable:
+            yield from _sync_first_kept(local, start)
         # The disk of a tiered log is sized for its local retention, and may not hold a minute of writes more.
         delay_ms = 0 if log.config.remote_storage_enable else log.config.file_delete_delay_ms
         while drop_oldest(log, local, start, now_ms + delay_ms):
@@ -131,6 +138,33 @@ def _close_old_segment(log: PartitionLog, local: LocalLog, now_ms: int) -> None:
     if is_too_old(local.segments, log.config, now_ms):
         with suppress(DiskFullError):
             log.roll(local, now_ms, "retention")
+
+
+def close_for_upload(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[None]:
+    """Close a tiered log's active segment, unless it is being changed or the disk has no room. Raises DiskError."""
+    yield from local.meet_prerequisites()  # a quiet log has no append that would
+    if local.ahead is not None or local.is_truncating:
+        return
+    with suppress(DiskFullError):
+        # Thousands of small segments would take the space in which the metadata must record their uploads.
+        if local.active.size < SMALL_OBJECT_BYTES:
+            local.log_dir.writability.admit(_CLOSING_BYTES, Headroom.CLOSING)
+        log.roll(local, now_ms, "retention")
+
+
+def _sync_first_kept(local: LocalLog, start: int) -> Steps[None]:
+    """Make the segment that holds `start` and its producer snapshot durable, before the older segments go.
+
+    The snapshot is then the only trace of their producers. A flushed record in the segment shows that both are."""
+    number = local.segments.number_of(start)
+    kept = local.segments[number]
+    if number and local.offsets.durable_end <= kept.base_offset:
+        disk = local.log_dir.disk
+        yield from local.log_dir.syncs.sync(
+            PathSync(disk, f"{kept.path}.snapshot"),
+            PathSync(disk, kept.log_path),
+            PathSync(disk, local.path, is_directory=True),
+        )
 
 
 def overdue_segments(log: PartitionLog, now_ms: int) -> Steps[list[SegmentSummary]]:

@@ -11,13 +11,17 @@ With Kafka's fixed 1 GiB, twelve partitions fill a volume of 10 GiB before any l
 would give a large partition thousands of files. The log's present size counts so that the rule also serves compaction,
 queues, and a limit that is lowered on a full disk. A segment is never split, so a large one stays until all its records
 may go.
+
+A tiered log uploads only closed segments, so it also closes one by its local retention (`is_due_for_upload`).
 """
 
 from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from odradek.proto.kafka.record_batch import NO_TIMESTAMP
 from odradek.storage.log_config import LogConfig
+from odradek.storage.segment.segment import Segment
 from odradek.storage.segment.segments import Segments, age_ms
 
 PARTS: Final = 4
@@ -30,6 +34,9 @@ _COMPACTED_BYTES_MAX: Final = 64 << 20
 _COMPACTED_PER_VOLUME: Final = 40
 TIERED_BYTES_MAX: Final = 64 << 20
 """The size of a tiered log's segments, and of the objects that they become."""
+SMALL_OBJECT_BYTES: Final = 1 << 20
+_SMALL_OBJECT_OPEN_MS_MIN: Final = 10_000
+"""A smaller segment stays open for this long at least, because each object costs requests and metadata."""
 
 
 class SegmentBounds(NamedTuple):
@@ -76,3 +83,26 @@ def is_too_old(segments: Segments, config: LogConfig, now_ms: int) -> bool:
     if active.created_ms and now_ms - active.created_ms <= share_ms:
         return False
     return active.size > 0 and age_ms(active, now_ms, now_ms) > share_ms
+
+
+def is_due_for_upload(active: Segment, config: LogConfig, now_ms: int) -> bool:
+    """Whether a tiered log's active segment must be closed by its local retention or `segment.ms`. Raises DiskError."""
+    if not active.size or not config.remote_storage_enable or config.remote_log_copy_disable:
+        return False
+    is_small = active.size < SMALL_OBJECT_BYTES
+    open_ms_max = config.segment_ms
+    if 0 <= config.local_bytes < active.size:
+        open_ms_max = 0
+    elif config.local_ms >= 0:
+        open_ms_max = min(open_ms_max, config.local_ms if is_small else config.local_ms // PARTS)
+    if is_small:
+        open_ms_max = max(open_ms_max, _SMALL_OBJECT_OPEN_MS_MIN)
+    return _open_ms(active, now_ms) >= open_ms_max
+
+
+def _open_ms(active: Segment, now_ms: int) -> int:
+    """Return for how long a segment has had records, even if their timestamps are old or in the future."""
+    first_ms = active.look_up_first_timestamp()
+    if 0 <= first_ms <= now_ms:
+        return now_ms - max(first_ms, active.created_ms or 0)
+    return age_ms(active, NO_TIMESTAMP, now_ms)

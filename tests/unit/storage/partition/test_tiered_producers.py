@@ -85,6 +85,20 @@ def test_retries_are_recognised_after_their_segment_has_left_the_disk(stop):
             assert (result.error, result.duplicate, result.base_offset) == (ErrorCode.NONE, True, number)
 
 
+def test_a_power_cut_after_the_last_segment_has_left_the_disk_loses_no_producer():
+    storage = Storage()
+    log = storage.open(TIERED)
+    produce(log, PAIRS, EARLY)
+    storage.flush()
+    assert not log.advance_log_start_offset(1)
+    for _ in "the checkpoint", "the deletion":
+        storage.dirs.run_maintenance(NOW_MS)
+    assert not log.size_bytes
+    storage.memory.sync_dir(log.path)
+    storage.crash()
+    assert knows_early(storage.open(TIERED))
+
+
 def test_the_stored_rows_of_a_producers_batches():
     stored = bytes.fromhex(
         "000146261d5000000002"

@@ -101,7 +101,16 @@ class ReportTiersResponse(Message, key=10045, versions="0", flexible="0+"):
 class ReportTiersRequest(Request[ReportTiersResponse], key=10045, versions="0", flexible="0+"):
     """Asks a broker for the state of the partitions that it leads of these tiered topics, and for lost objects."""
 
+    class UnwantedRecords(Struct):
+        """The records below `end_offset`, for which the sender's disk has no room."""
+
+        topic_id: bytes = uuid("0+")
+        partition: int = int32("0+")
+        end_offset: int = int64("0+")
+
     topic_ids: list[bytes] = array(uuid, "0+")
+    unwanted: list[UnwantedRecords] = array("UnwantedRecords", "0+", tag=0)
+    """What a follower asks its leader to upload and free before the local retention is over."""
 
 
 class ReadObjectResponse(Message, key=10047, versions="0", flexible="0+"):
@@ -122,3 +131,4 @@ class ReadObjectRequest(Request[ReadObjectResponse], key=10047, versions="0", fl
 
 LeaderTiers: TypeAlias = ReportTiersResponse.LeaderTiers
 UnreadableOffsets: TypeAlias = ReportTiersResponse.UnreadableOffsets
+UnwantedRecords: TypeAlias = ReportTiersRequest.UnwantedRecords

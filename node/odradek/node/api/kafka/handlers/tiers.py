@@ -73,4 +73,5 @@ def report(
 ) -> Steps[ReportTiersResponse]:
     if node.tiers is None or node.service_state.why_out:  # other nodes may lead its partitions by now
         return ReportTiersResponse()
+    yield from node.tiers.room.take_requests(request.unwanted)
     return (yield from node.tiers.report(set(request.topic_ids)))
