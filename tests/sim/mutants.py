@@ -308,6 +308,8 @@ MUTANTS = [
     Mutant(tiers.tiers_forget_an_abandoned_upload, 30, conditions=_TIERS),
     Mutant(tiers.tiers_keep_the_objects_of_a_deleted_topic, 10, conditions=_TIERS, incident="Pulsar 9962"),
     Mutant(tiers.tiers_search_only_the_local_log, 10, conditions=_TIERS),
+    Mutant(tiers.tiers_close_no_quiet_segment, 10, conditions=_TIERS),
+    Mutant(tiers.tiers_make_no_room, 30, conditions=_TIERS),
     Mutant(tiers.tiers_expire_only_what_is_stored, 40, conditions=_TIERS, incident="KAFKA-19952"),
     Mutant(sick.sick_vanished_machine_keeps_its_session, 3, sickness="vanished_broker"),
     Mutant(sick.sick_paused_process_taken_for_vanished, 3, sickness="pauses"),

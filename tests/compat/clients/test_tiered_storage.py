@@ -95,6 +95,23 @@ def test_a_topic_is_read_whole_after_its_records_have_left_the_disk(tmp_path):
 
 
 @pytest.mark.ci
+def test_a_topic_whose_writes_have_ended_leaves_the_disk_entirely(tmp_path):
+    with node(tmp_path) as server:
+        server.start()
+        by_age = {"local.retention.bytes": "-1", "local.retention.ms": "1", "max.message.bytes": "2000000"}
+        create(server, "events", TIERED | by_age)
+        producer = confluent.producer(server, message_max_bytes=2_000_000)
+        values = [bytes(1_500_000)]  # a smaller segment would stay open for ten seconds
+        producer.produce("events", values[0], partition=0)
+        assert not producer.flush(30)
+        wait_until(lambda: offset_at(server, EARLIEST_LOCAL) == 1, 30, "an empty local log")
+        server.kill()
+        server.start()
+        assert offset_at(server, 0) == 0
+        assert read(server, 1) == values
+
+
+@pytest.mark.ci
 def test_a_node_does_not_start_without_the_store_of_its_topics(tmp_path):
     with node(tmp_path) as server:
         server.start()

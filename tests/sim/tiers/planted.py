@@ -17,9 +17,11 @@ from odradek.node.tiers import retention
 from odradek.node.tiers.deletion import ObjectDeletion
 from odradek.node.tiers.marked_store import MarkedStore
 from odradek.node.tiers.object_format import ObjectWriter
+from odradek.node.tiers.room import Room
 from odradek.node.tiers.search import TierSearch
 from odradek.node.tiers.uploads import Uploads
 from odradek.proto.tier_changes import TierChange
+from odradek.storage.partition import upkeep
 
 
 def tiers_free_the_disk_before_the_row_is_stored(patch: Patches) -> None:
@@ -115,6 +117,14 @@ def tiers_keep_the_objects_of_a_deleted_topic(patch: Patches) -> None:
 
 def tiers_search_only_the_local_log(patch: Patches) -> None:
     patch.setattr(TierSearch, "_objects", lambda self, start, end: iter(()))
+
+
+def tiers_close_no_quiet_segment(patch: Patches) -> None:
+    patch.setattr(upkeep, "is_due_for_upload", lambda *_: False)
+
+
+def tiers_make_no_room(patch: Patches) -> None:
+    patch.setattr(Room, "on_short", lambda *_: None)
 
 
 def tiers_expire_only_what_is_stored(patch: Patches) -> None:

@@ -26,9 +26,11 @@ def wide_stage():
         patches.setattr(cache, "_ENTRY_BYTES", 100)
         patches.setattr(cache, "_TRAILER_ENTRY_BYTES", 10)
         patches.setattr(cache, "_TRAILER_GROWTH", 1)
+        # The last batch is within the local retention, so it stays on the disk.
+        configs = {"internal.segment.bytes": BATCHES * BATCH_BYTES, "local.retention.bytes": 1}
         with TieredStage() as stage:
             for name in NAMES:
-                stage.create_tiered(name, {"internal.segment.bytes": BATCHES * BATCH_BYTES})
+                stage.create_tiered(name, configs)
                 stage.write(name, bytes(BATCH_BYTES - 80), times=BATCHES + 1)
             stage.wait(2)
             yield stage

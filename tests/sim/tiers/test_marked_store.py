@@ -51,7 +51,7 @@ def test_uploads_wait_for_the_own_store(stored):
             assert other == ({}, OTHER_MARK)
             assert stage.offset("t", EARLIEST_LOCAL) == local_start
         stage.wait(20)
-        assert stage.offset("t", EARLIEST_LOCAL) == 20
+        assert stage.offset("t", EARLIEST_LOCAL) == 22
         assert stage.read_from("t", 0) == list(range(22))
         assert not stage.about_tiers()
 
@@ -66,7 +66,7 @@ def test_another_store_neither_loses_nor_deletes_objects():
             stage.wait(2 * DELETE_DELAY_S)
             assert stage.tier("t").dropped
         stage.wait(DELETE_DELAY_S)
-        assert len(stage.objects("t")) == 2
+        assert len(stage.objects("t")) == 3
 
 
 def test_a_write_that_went_astray_is_repeated_and_proves_nothing_later(monkeypatch):
@@ -83,7 +83,7 @@ def test_a_write_that_went_astray_is_repeated_and_proves_nothing_later(monkeypat
             stage.fill("t", 6)
         assert not stage.tier("t").stored
         stage.wait(20)
-        assert stage.objects("t") == list(astray)
+        assert stage.objects("t")[:1] == list(astray)
         with elsewhere(bucket, astray) as (_, marks):
             stage.fill("t", 6)
             assert (len(astray), marks) == (1, OTHER_MARK)
@@ -115,7 +115,7 @@ def test_a_bucket_of_release_0_6_gets_its_mark_where_an_object_is(monkeypatch):
             stage.fill("t", 10)
             assert other == ({}, OTHER_MARK)
         stage.wait(40)
-        assert stage.tier("t").end_offset == 20
+        assert stage.tier("t").end_offset == 22
         assert len(stage.bucket.marks) == 1
         assert stage.node.broker._node.image.store_mark
 
@@ -135,4 +135,4 @@ def test_an_empty_bucket_of_release_0_6_gets_its_mark_when_the_brokers_agree(mon
         stage.cluster.bucket = own
         stage.start(stage.other)
         stage.wait(20)
-        assert len(own.marks) == len(stage.tier("t").stored) == 1
+        assert (len(own.marks), stage.tier("t").end_offset) == (1, 6)

@@ -34,6 +34,7 @@ _COMPACTED_BYTES_MAX: Final = 64 << 20
 _COMPACTED_PER_VOLUME: Final = 40
 TIERED_BYTES_MAX: Final = 64 << 20
 """The size of a tiered log's segments, and of the objects that they become."""
+_TIERED_PER_VOLUME: Final = 16
 SMALL_OBJECT_BYTES: Final = 1 << 20
 _SMALL_OBJECT_OPEN_MS_MIN: Final = 10_000
 """A smaller segment stays open for this long at least, because each object costs requests and metadata."""
@@ -46,6 +47,8 @@ class SegmentBounds(NamedTuple):
     """A roll costs several syncs and files, so a segment may grow to this size, unless `retention.bytes` is less."""
     compacted_bytes_max: int = _COMPACTED_BYTES_MAX
     """Half the headroom (`disk/writability`), so that compaction can copy any segment on a full disk."""
+    tiered_bytes_max: int = TIERED_BYTES_MAX
+    """A small part of the volume, so that uploads begin long before the disk is short of room."""
 
 
 def bounds_of_volume(volume_bytes: int) -> SegmentBounds:
@@ -53,8 +56,11 @@ def bounds_of_volume(volume_bytes: int) -> SegmentBounds:
     if not volume_bytes:
         return SegmentBounds()
     least_bytes = max(volume_bytes // _SMALLEST_PER_VOLUME, _BLOCK_BYTES)
-    compacted_bytes = volume_bytes // _COMPACTED_PER_VOLUME
-    return SegmentBounds(min(least_bytes, _SMALLEST_BYTES), min(compacted_bytes, _COMPACTED_BYTES_MAX))
+    return SegmentBounds(
+        least_bytes=min(least_bytes, _SMALLEST_BYTES),
+        compacted_bytes_max=min(volume_bytes // _COMPACTED_PER_VOLUME, _COMPACTED_BYTES_MAX),
+        tiered_bytes_max=min(volume_bytes // _TIERED_PER_VOLUME, TIERED_BYTES_MAX),
+    )
 
 
 def segment_limit(segments: Segments, config: LogConfig, bounds: SegmentBounds) -> int:
@@ -63,7 +69,7 @@ def segment_limit(segments: Segments, config: LogConfig, bounds: SegmentBounds) 
         return config.segment_bytes
     if config.remote_storage_enable:  # the size of the local log says nothing about the partition's
         kept_bytes = config.local_bytes if config.local_bytes >= 0 else PARTS * TIERED_BYTES_MAX
-        return max(bounds.least_bytes, min(kept_bytes // PARTS, TIERED_BYTES_MAX))
+        return max(bounds.least_bytes, min(kept_bytes // PARTS, bounds.tiered_bytes_max))
     kept_bytes = segments.size
     least_bytes = bounds.least_bytes
     if config.is_deleted and config.retention_bytes >= 0:

@@ -39,16 +39,21 @@ def write(storage, log, size):
 
 
 @pytest.mark.parametrize(
-    ("volume_bytes", "least_bytes", "compacted_bytes_max"),
+    ("volume_bytes", "least_bytes", "compacted_bytes_max", "tiered_bytes_max"),
     [
-        (0, MIB, 64 * MIB),
-        (40 * KIB, 4 * KIB, KIB),
-        (160 * MIB, 160 * KIB, 4 * MIB),
-        (10 * GIB, MIB, 64 * MIB),
+        (0, MIB, 64 * MIB, 64 * MIB),
+        (40 * KIB, 4 * KIB, KIB, 2560),
+        (160 * MIB, 160 * KIB, 4 * MIB, 10 * MIB),
+        (10 * GIB, MIB, 64 * MIB, 64 * MIB),
     ],
 )
-def test_a_small_volume_has_lower_bounds(volume_bytes, least_bytes, compacted_bytes_max):
-    assert bounds_of_volume(volume_bytes) == (least_bytes, compacted_bytes_max)
+def test_a_small_volume_has_lower_bounds(volume_bytes, least_bytes, compacted_bytes_max, tiered_bytes_max):
+    assert bounds_of_volume(volume_bytes) == (least_bytes, compacted_bytes_max, tiered_bytes_max)
+
+
+def test_a_tiered_log_has_smaller_segments_on_a_small_volume():
+    config = LogConfig(remote_storage_enable=True)
+    assert segment_limit(SimpleNamespace(size=0), config, bounds_of_volume(160 * MIB)) == 10 * MIB
 
 
 @pytest.mark.parametrize(
