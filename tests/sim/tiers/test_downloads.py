@@ -151,11 +151,14 @@ def test_readers_that_leave_their_blocks_unfinished_hold_up_no_other_for_long(st
 
 @pytest.mark.ci
 def test_reads_that_hang_do_not_use_up_a_consumers_share(stage):
-    stage.bucket.hanging = "/"
     consumer = Consumer(stage, NAMES[:10])
+    for name in consumer.positions:
+        stage.listed(name, LATEST, batch_at=BATCHES - 1)  # loads the trailer
+    stage.bucket.parts_read = 0
+    stage.bucket.hanging = "/"
     consumer.poll()
     consumer.poll()
-    assert stage.bucket.parts_read == 10, "the share has room for four"
+    assert stage.bucket.parts_read == 8, "twice the share, which is all that may be pinned ahead"
 
 
 def test_a_search_that_is_repeated_downloads_nothing(stage):

@@ -15,7 +15,6 @@ from typing import Final, NamedTuple
 
 from odradek.common.slices import Wait
 from odradek.node.partition.partition import LocalPartition
-from odradek.node.tiers import object_format
 from odradek.node.tiers.cache import ObjectPart, PartCache
 from odradek.node.tiers.object_format import Block
 
@@ -106,13 +105,6 @@ class LoadPlan:
         elif isinstance(found, Wait):
             self._loads += 1
             if not self._cache.is_slow(part):
-                self._held_bytes += _expected_size(part)
+                self._held_bytes += part.cached_size
             if not depth:
                 self._wake_after(partition, found)
-
-
-def _expected_size(part: ObjectPart) -> int:
-    """Return the room that a part takes. A trailer stands for the block that is loaded after it."""
-    if part.place is None:
-        return part.cached_size + min(part.remote.size, object_format.BLOCK_BYTES)
-    return part.cached_size

@@ -77,8 +77,9 @@ async def find_unread(
     search_s: float = math.inf,
 ) -> SearchResults:
     """Return the results that the leaders find until `deadline_s`. Requests begin for at most `search_s`."""
-    on_disk = _SearchRounds()
-    in_store = _SearchRounds()
+    on_disk = _SearchRounds(partition_requests.SEARCHES_MAX)
+    # These run side by side at the leader, which finishes them after the request, and remembers the results.
+    in_store = _SearchRounds(partition_requests.PARTITIONS_MAX)
     estimates: SearchResults = {}
 
     def divide() -> Steps[None]:
@@ -142,14 +143,16 @@ async def _run_rounds(
 
     stop_s = min(deadline_s, after(search_s))
     while rounds.waiting and after(0) < stop_s:
-        answers = await ask_leaders(ask, leader_of, rounds.questions(), 0, partition_requests.SEARCHES_MAX)
+        answers = await ask_leaders(ask, leader_of, rounds.questions(), 0, rounds.searches_max)
         await run(rounds.take(answers))
 
 
 class _SearchRounds:
     """Runs one search of each partition at a time, because a ListOffsets may name a partition only once."""
 
-    def __init__(self) -> None:
+    def __init__(self, searches_max: int) -> None:
+        self.searches_max = searches_max
+        """The most searches in one request."""
         self.found: SearchResults = {}
         self.waiting: dict[tuple[str, int], list[UnreadSearch]] = {}
         self._reached: dict[UnreadSearch, int] = {}  # -1 until its time has been looked up
