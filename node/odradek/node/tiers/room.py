@@ -23,7 +23,7 @@ from odradek.node.partition.partition import LocalPartition
 from odradek.node.requests.router import NoAnswerError, after
 from odradek.node.tiers.ports import TierPorts
 from odradek.node.tiers.retention import stored_end
-from odradek.node.tiers.room_plan import LocalSegment, Stage, plan_room
+from odradek.node.tiers.room_plan import LocalSegment, SegmentStage, plan_room
 from odradek.proto.kafka.messages.tiers import ReportTiersRequest, UnwantedRecords
 from odradek.storage.directory.log_dir import LogDirectory
 from odradek.storage.disk.port import DiskError
@@ -146,11 +146,11 @@ class Room:
         found = []
         for segment in local.segments:
             if segment.next_offset <= local.offsets.log_start:
-                stage = Stage.BELOW_START
+                stage = SegmentStage.BELOW_START
             elif segment.next_offset <= stored:
-                stage = Stage.STORED
+                stage = SegmentStage.STORED
             else:
-                stage = Stage.ACTIVE if segment is local.active else Stage.CLOSED
+                stage = SegmentStage.ACTIVE if segment is local.active else SegmentStage.CLOSED
             if segment.size:
                 found.append(LocalSegment(stage, segment.size, segment.next_offset))
         return found

@@ -20,7 +20,7 @@ _KEPT_OPEN_PART: Final = 64
 """The active segments that are too small to be closed take at most this part of the volume together."""
 
 
-class Stage(IntEnum):
+class SegmentStage(IntEnum):
     """How far a segment is from leaving the disk."""
 
     BELOW_START = 0
@@ -32,7 +32,7 @@ class Stage(IntEnum):
 class LocalSegment(NamedTuple):
     """A segment with records. `end_offset` is exclusive."""
 
-    stage: Stage
+    stage: SegmentStage
     size: int
     end_offset: int
 
@@ -43,7 +43,7 @@ def plan_room(
     """Return the offsets below which logs are to be freed, by position. Each log has its oldest segment first."""
     # If other data keeps the disk short, a trickle of writes must not become an object each.
     active_bytes_min = min(SMALL_OBJECT_BYTES, volume_bytes // _KEPT_OPEN_PART // max(len(logs), 1))
-    oldest: list[tuple[Stage, int, int, int]] = []
+    oldest: list[tuple[SegmentStage, int, int, int]] = []
     for position, segments in enumerate(logs):
         if segments:
             heapq.heappush(oldest, (segments[0].stage, -sum(one.size for one in segments), position, 0))
@@ -55,11 +55,11 @@ def plan_room(
         stage, negative_size, position, number = heapq.heappop(oldest)
         segments = logs[position]
         segment = segments[number]
-        if stage is Stage.ACTIVE and segment.size < active_bytes_min:
+        if stage is SegmentStage.ACTIVE and segment.size < active_bytes_min:
             break
         ends[position] = segment.end_offset
         lacking_bytes -= segment.size
-        uploads += stage > Stage.STORED
+        uploads += stage > SegmentStage.STORED
         if number + 1 < len(segments):
             following = segments[number + 1].stage, negative_size + segment.size, position, number + 1
             heapq.heappush(oldest, following)

@@ -69,9 +69,7 @@ def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[boo
     """
     if log.is_retention_due:
         config = log.config
-        if is_due_for_upload(local.active, config, now_ms):
-            yield from close_for_upload(log, local, now_ms)
-        _close_old_segment(log, local, now_ms)
+        yield from _close_old_segment(log, local, now_ms)
     elif log.offsets.log_start <= local.segments[0].base_offset:
         return True
     else:  # after DeleteRecords, only segments below the log start go: age and size wait for their check
@@ -106,8 +104,7 @@ def _run_retention(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[boo
     yield from log.queue.retire_below(start, now_ms) if log.queue else ()
     if log.log_dir.may_drop_files(log.name) and not local.is_compacting:
         yield from local.drop_swap_mark()
-        if log.config.remote_storage_enable:
-            yield from _sync_first_kept(local, start)
+        yield from _sync_first_kept(log, local, start)
         # The disk of a tiered log is sized for its local retention, and may not hold a minute of writes more.
         delay_ms = 0 if log.config.remote_storage_enable else log.config.file_delete_delay_ms
         while drop_oldest(log, local, start, now_ms + delay_ms):
@@ -131,8 +128,11 @@ def checked_summary(
     return found._replace(max_timestamp=max(found.max_timestamp, modified_ms))
 
 
-def _close_old_segment(log: PartitionLog, local: LocalLog, now_ms: int) -> None:
+def _close_old_segment(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[None]:
     """Roll an active segment that has been open too long, so that newer records do not keep its first ones."""
+    if is_due_for_upload(local.active, log.config, now_ms):
+        yield from close_for_upload(log, local, now_ms)
+        return
     if local.ahead is not None or local.prerequisites:
         return  # a roll would block, so the next check does it
     if is_too_old(local.segments, log.config, now_ms):
@@ -152,13 +152,13 @@ def close_for_upload(log: PartitionLog, local: LocalLog, now_ms: int) -> Steps[N
         log.roll(local, now_ms, "retention")
 
 
-def _sync_first_kept(local: LocalLog, start: int) -> Steps[None]:
-    """Make the segment that holds `start` and its producer snapshot durable, before the older segments go.
+def _sync_first_kept(log: PartitionLog, local: LocalLog, start: int) -> Steps[None]:
+    """Make a tiered log's segment that holds `start` and its producer snapshot durable, before the older segments go.
 
     The snapshot is then the only trace of their producers. A flushed record in the segment shows that both are."""
     number = local.segments.number_of(start)
     kept = local.segments[number]
-    if number and local.offsets.durable_end <= kept.base_offset:
+    if log.config.remote_storage_enable and number and local.offsets.durable_end <= kept.base_offset:
         disk = local.log_dir.disk
         yield from local.log_dir.syncs.sync(
             PathSync(disk, f"{kept.path}.snapshot"),
