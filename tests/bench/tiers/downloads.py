@@ -13,6 +13,7 @@ from tempfile import TemporaryDirectory
 from typing import NamedTuple
 
 import confluent_kafka
+from tests.bench.kafka_load import in_warm_jvm
 from tests.bench.stage import PATIENCE_S, output_of
 from tests.bench.tiers.history import DELAY_S, MEMORY_LIMIT_BYTES
 from tests.bench.tiers.nodes import MIB, TieredStage
@@ -113,6 +114,12 @@ def with_librdkafka(stage: TieredStage, topic: WideTopic, **settings: int) -> No
             messages = consumer.consume(min(left, 1000), PATIENCE_S)
             assert messages and not any(one.error() for one in messages), f"{left} records are missing"
             left -= len(messages)
+
+
+def with_java(stage: TieredStage, topic: WideTopic) -> None:
+    options = ["--bootstrap-server", stage.cluster.bootstrap, "--topic", topic.name, "--timeout", 60_000]
+    line = in_warm_jvm("WarmTools.java", "ConsumerPerformance", *options, "--num-records", topic.records)
+    assert int(line.split(", ")[4]) == topic.records, f"ConsumerPerformance reported {line!r}"
 
 
 def _command(stage: TieredStage, *words: object) -> str:

@@ -101,6 +101,7 @@ _PASSES = {
     "128k": ("Fetches of 128 KiB", partial(_SMALL, max_partition_fetch_bytes=128 << 10), 1),
     "16k": ("Fetches of 16 KiB", partial(_SMALL, max_partition_fetch_bytes=16 << 10), 1),
     "two": ("Each of two such consumers", partial(_SMALL, max_partition_fetch_bytes=16 << 10), 2),
+    "java": ("Java's defaults", downloads.with_java, 1),
     "consume": ("`odradek consume`", downloads.with_the_command, 1),
     "backup": ("A backup", downloads.with_a_backup, 1),
 }
