@@ -46,7 +46,6 @@ def _filled(stage: TieredStage) -> WideTopic:
     configs = {
         "segment.bytes": str(_SEGMENT_BYTES),
         "remote.storage.enable": "true",
-        "local.retention.bytes": "1",
         "retention.ms": "-1",
     }
     partitions = stage.scaled(PARTITIONS)
@@ -57,7 +56,7 @@ def _filled(stage: TieredStage) -> WideTopic:
         for _ in range(batches + 1):
             answers = wire.produce(connection, {topic: range(partitions)}, batch)
             assert not any(one.error for one in answers), answers
-    stage.await_offloaded(topic, partitions)
+    stage.offload(topic, partitions, len(batch))
     records = partitions * (batches + 1) * _BATCH_RECORDS
     return WideTopic(topic, partitions, records, partitions * batches * len(batch))
 

@@ -52,7 +52,6 @@ def _fill(stage: TieredStage, shape: _Shape) -> _History:
     configs = {
         "segment.bytes": str(segment_bytes),
         "remote.storage.enable": "true",
-        "local.retention.bytes": "1",
         "retention.ms": "-1",
     }
     topic = stage.new_topic(shape.partitions, configs)
@@ -64,7 +63,7 @@ def _fill(stage: TieredStage, shape: _Shape) -> _History:
             batch = wire.record_batch(values, first_ms + number)
             answers = wire.produce(connection, {topic: range(shape.partitions)}, batch)
             assert not any(one.error for one in answers), answers
-    stage.await_offloaded(topic, shape.partitions)
+    stage.offload(topic, shape.partitions, len(batch))
     return _History(topic, batches, first_ms)
 
 

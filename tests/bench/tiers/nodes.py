@@ -21,6 +21,7 @@ from odradek.jepsen.db.kafka_jars import tiered_storage_properties
 
 MIB = 1 << 20
 SEGMENT_BYTES = 64 * MIB
+_TOPIC_RESOURCE = 2
 _PROPERTIES = (
     kafka_load.BULK_PROPERTIES | kafka_load.PROMPT_GROUPS | {"log.retention.check.interval.ms": "1000"}
 )
@@ -49,8 +50,13 @@ class TieredStage(Stage):
                     size += os.stat(f"{folder}/{name}").st_size
         return size
 
-    def await_offloaded(self, topic: str, partitions: int) -> None:
-        """Returns when the local disk has only the active segment of each partition."""
+    def offload(self, topic: str, partitions: int, active_bytes: int) -> None:
+        """Returns when the local disk has only the active segment of each partition, which has `active_bytes`.
+
+        The retention is set only now. During the writes it would close segments at chance sizes."""
+        configs = [{"name": "local.retention.bytes", "value": str(active_bytes)}]
+        resource = {"resource_type": _TOPIC_RESOURCE, "resource_name": topic, "configs": configs}
+        self.ask("INCREMENTAL_ALTER_CONFIGS", resources=[resource])
 
         def is_offloaded() -> bool:
             return len(glob.glob(f"*/data/{topic}-*/*.log", root_dir=self.cluster.folder)) == partitions

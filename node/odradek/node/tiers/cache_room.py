@@ -23,7 +23,7 @@ SPARE_MS: Final = 300_000
 _TRAILERS_DIVISOR: Final = 8
 
 
-class _Stay(NamedTuple):
+class _ShelvedPart(NamedTuple):
     """The size of a part, and when its time on a shelf is over."""
 
     size: int
@@ -34,7 +34,7 @@ class _Shelf(Generic[K]):
     """Parts in the order in which they were put there."""
 
     def __init__(self) -> None:
-        self.parts: OrderedDict[K, _Stay] = OrderedDict()
+        self.parts: OrderedDict[K, _ShelvedPart] = OrderedDict()
         self.size = 0
 
     def oldest_due(self, now_ms: int) -> Iterator[K]:
@@ -72,20 +72,20 @@ class CacheRoom(Generic[K]):
 
     def add(self, part: K, size: int) -> None:
         """Pin a part for as long as its load takes. `evict` then makes its room."""
-        self._put(part, self._pinned, _Stay(size, float("inf")))
+        self._put(part, self._pinned, _ShelvedPart(size, float("inf")))
 
     def end_pin_by(self, part: K, until_ms: int) -> None:
         size, before_ms = self._pinned.parts[part]
-        self._pinned.parts[part] = _Stay(size, min(before_ms, until_ms))
+        self._pinned.parts[part] = _ShelvedPart(size, min(before_ms, until_ms))
 
     def keep_unread(self, part: K, now_ms: int) -> None:
-        self._put(part, self._unread, _Stay(self.remove(part), now_ms + _UNREAD_MS))
+        self._put(part, self._unread, _ShelvedPart(self.remove(part), now_ms + _UNREAD_MS))
 
     def keep_spare(self, part: K, now_ms: int) -> None:
-        self._put(part, self._spare, _Stay(self.remove(part), now_ms + SPARE_MS))
+        self._put(part, self._spare, _ShelvedPart(self.remove(part), now_ms + SPARE_MS))
 
     def keep_trailer(self, part: K, now_ms: int) -> None:
-        self._put(part, self._trailers, _Stay(self.remove(part), now_ms + SPARE_MS))
+        self._put(part, self._trailers, _ShelvedPart(self.remove(part), now_ms + SPARE_MS))
 
     def remove(self, part: K) -> int:
         """Forget a part, and return its size."""
@@ -120,7 +120,7 @@ class CacheRoom(Generic[K]):
                 self.remove(part)
                 yield part
 
-    def _put(self, part: K, shelf: _Shelf[K], stay: _Stay) -> None:
+    def _put(self, part: K, shelf: _Shelf[K], stay: _ShelvedPart) -> None:
         assert part not in self._shelf_of, part
         self._shelf_of[part] = shelf
         shelf.parts[part] = stay
