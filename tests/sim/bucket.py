@@ -11,6 +11,7 @@ class SimulatedBucket:
     """Objects in memory, behind the interface `RemoteStore`."""
 
     waiting_reason = ""
+    refuses_reads = False
 
     def __init__(self):
         self.objects = {}

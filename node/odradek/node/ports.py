@@ -78,6 +78,10 @@ class RemoteStore(Protocol):
     def waiting_reason(self) -> str:
         """Why a request was last repeated, for the message of a timeout; or empty."""
 
+    @property
+    def refuses_reads(self) -> bool:
+        """Whether reads are being repeated because the store fails them, and is not just slow."""
+
     async def read_part(self, name: str, position: int, size: int) -> bytes: ...
     async def write(self, name: str, data: bytes | bytearray) -> None:
         """Make or replace an object. A write that has failed or was cancelled may still complete later.

@@ -110,6 +110,13 @@ def test_a_slow_read_outlives_its_fetch(stage):
     assert stage.bucket.requests == {"read": 2}
 
 
+def test_a_read_that_the_bucket_repeats_after_refusals_gets_an_error(stage):
+    stage.fill("t", 22)
+    stage.bucket.hanging = ""
+    stage.bucket.refuses_reads = True
+    assert stage.fetch("t", 0).error == "KAFKA_STORAGE_ERROR"
+
+
 def test_a_store_that_fails_slowly_keeps_its_error_until_a_read_succeeds(stage):
     stage.fill("t", 22)
     stage.bucket.delay_s = 8

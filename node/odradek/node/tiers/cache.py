@@ -83,7 +83,8 @@ class PartCache:
         self.on_lost: Callable[[ObjectPart, FileNotFoundError | CorruptObjectError], None] = lambda *_: None
         self.bytes_max = min(_BYTES_MAX, ports.memory.limit_bytes // _MEMORY_SHARE)
         self.room = CacheRoom[ObjectPart](self.bytes_max)
-        self.failing: set[TierKey] = set()
+        self._store = ports.store
+        self._failing: set[TierKey] = set()
         """The partitions whose latest load has failed."""
         self._claim = MemoryClaim(ports.memory)
         self._entries: dict[ObjectPart, _CachedPart] = {}
@@ -137,6 +138,10 @@ class PartCache:
         if entry is None:
             return None
         return entry.loaded if entry.result is None else entry.result
+
+    def is_failing(self, key: TierKey) -> bool:
+        """Whether a partition's loads fail, and are not just slow. A bucket repeats a refused read for a minute."""
+        return key in self._failing or self._store.refuses_reads
 
     def is_slow(self, part: ObjectPart) -> bool:
         """Whether a load has been running for much longer than a store usually takes."""
@@ -194,10 +199,10 @@ class PartCache:
     def _on_loaded(self, part: ObjectPart, entry: _CachedPart) -> None:
         now_ms = self._timer.monotonic_ms()
         if isinstance(entry.result, ErrorCode):
-            self.failing.add(part.key)
+            self._failing.add(part.key)
             self.room.end_pin_by(part, now_ms + _FAILED_MS)
         else:
-            self.failing.discard(part.key)
+            self._failing.discard(part.key)
             self.room.end_pin_by(part, now_ms + (_READING_MS if part.place is None else _PINNED_MS))
         if isinstance(entry.result, tuple):
             self._trailers[part.remote] = entry.result

@@ -60,6 +60,10 @@ class MarkedStore:
     def waiting_reason(self) -> str:
         return self._store.waiting_reason
 
+    @property
+    def refuses_reads(self) -> bool:
+        return self._store.refuses_reads
+
     async def read_part(self, name: str, position: int, size: int) -> bytes:
         try:
             return await self._store.read_part(name, position, size)

@@ -76,8 +76,7 @@ class RemoteReads:
         return LoadPlan(self._cache, self._wake_after)
 
     def is_failing(self, partition: LocalPartition) -> bool:
-        """Whether a partition's latest load has failed, so that the store is not just slow."""
-        return (partition.topic_id, partition.index) in self._cache.failing
+        return self._cache.is_failing((partition.topic_id, partition.index))
 
     def read(
         self,

@@ -37,6 +37,10 @@ class ThreadedStore:
         self._changes = _StoreThreads(_CHANGES_MAX)
         self.waiting_reason = ""
 
+    @property
+    def refuses_reads(self) -> bool:
+        return self._store.refuses_reads
+
     async def read_part(self, name: str, position: int, size: int) -> bytes:
         return await self._reads.run(partial(self._store.read_part, name, position, size))
 

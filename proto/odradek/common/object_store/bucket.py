@@ -75,6 +75,10 @@ class Bucket:
         self._traits = _ServerTraits()
         self._check: Callable[[], None] = lambda: None
 
+    @property
+    def refuses_reads(self) -> bool:
+        return self._retries.refuses_reads
+
     def checked(self, check: Callable[[], None]) -> Bucket:
         view = copy(self)
         view._check = check

@@ -34,6 +34,8 @@ class Folder:
 
     A file is written in the folder `temporaries`, or else beside its place, and then renamed."""
 
+    refuses_reads = False  # it repeats none
+
     def __init__(
         self, path: Path, check: Callable[[], None] = lambda: None, temporaries: Path | None = None
     ) -> None:

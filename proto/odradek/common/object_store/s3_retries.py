@@ -68,6 +68,8 @@ class S3Retries:
         self._tell = cache(on_waiting)
         self._closed: Future[Any] = Future()
         self._had_credentials = False
+        self.refuses_reads = False
+        """Whether the latest attempt to read has failed otherwise than by silence, and is repeated."""
 
     @contextmanager
     def call(self, verb: str, name: str = "", check: Callable[[], None] = lambda: None) -> Iterator[S3Call]:
@@ -93,7 +95,9 @@ class S3Retries:
                 failure = self.explain(error)
             else:
                 self._had_credentials = True
+                self._on_attempt(call, is_refused=False)
                 return result
+            self._on_attempt(call, is_refused=failure.may_pass and failure.cause is not S3Cause.TIMEOUT)
             if not failure.may_pass or (call.was_doubled and failure.cause is S3Cause.TIMEOUT):
                 raise failure
             self._pause(call, failure)
@@ -123,6 +127,10 @@ class S3Retries:
 
     def close(self) -> None:
         self._closed.set_result(None)
+
+    def _on_attempt(self, call: S3Call, *, is_refused: bool) -> None:
+        if call.verb == "read":
+            self.refuses_reads = is_refused
 
     def _pause(self, call: S3Call, failure: S3FailureError) -> None:
         pause_s = PAUSES_S[min(call.failures, len(PAUSES_S) - 1)] * random.uniform(0.5, 1)

@@ -32,6 +32,10 @@ class ArchivedFileError(OSError):
 class ObjectStore(Protocol):
     """Files by their names, such as `backups/20260131-080000.backup`."""
 
+    @property
+    def refuses_reads(self) -> bool:
+        """Whether reads are being repeated because the store fails them, and is not just slow."""
+
     def read(self, name: str) -> bytes: ...
     def read_part(self, name: str, position: int, size: int) -> bytes:
         """Return `size` bytes of a file, or fewer if it ends before."""

@@ -47,6 +47,19 @@ def test_a_request_is_repeated_for_a_minute(s3, monkeypatch, fault):
     assert len(notes) == 1
 
 
+@pytest.mark.parametrize(
+    ("fault", "is_refusal"),
+    [(refusal(503, "SlowDown"), True), pytest.param("hang", False, marks=pytest.mark.ci)],
+)
+def test_a_read_that_is_refused_is_told_from_a_slow_one(s3, monkeypatch, fault, is_refusal):
+    monkeypatch.setattr(s3_retries, "SILENCE_S", 30 if is_refusal else 0.2)
+    store, seen = open_store(LOCATION), []
+    store.write("a", b"abc")
+    s3.fault = lambda _: seen.append(store.refuses_reads) or (fault if len(seen) == 1 else None)
+    assert store.read_part("a", 1, 2) == b"bc"
+    assert (seen[:2], store.refuses_reads) == ([False, is_refusal], False)
+
+
 def test_closing_ends_a_request_that_hangs(s3):
     store, ended = open_store(LOCATION), threading.Event()
     s3.fault = lambda _: store.close() or ended.wait(30)
