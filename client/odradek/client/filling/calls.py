@@ -25,6 +25,9 @@ OnUnread = Callable[[int, OdradekError, float], Awaitable[None]]
 PARALLEL_MAX: Final = 8
 PATIENCE_S: Final = 60.0
 """For how long a call is repeated, unless it is only throttled."""
+_SLOW_READ_FACTOR: Final = 5
+"""A leader that is still reading gets so many times the patience. It allows each of two requests two minutes."""
+_STILL_READING: Final = "its leader is still reading"
 _ATTEMPT_MS: Final = 30_000
 _LAG_S: Final = 5.0
 """For how long a leader may not know a partition that another node has named."""
@@ -161,13 +164,16 @@ class Calls:
                     text = f"cluster {self._cluster_id} was replaced by cluster {self._connection.cluster_id}"
                     raise from_reason(OTHER_CLUSTER, f"{text}: run the command again") from None
                 is_throttled = error.reason == "THROTTLING_QUOTA_EXCEEDED"
-                if is_throttled:  # the node works, and takes the call in its turn
+                is_slow = (
+                    _STILL_READING in error.message and now_s() < began_s + _SLOW_READ_FACTOR * PATIENCE_S
+                )
+                if is_throttled or is_slow:  # the node works, and takes the call in its turn
                     give_up_s = now_s() + PATIENCE_S
                 elif not is_transient(error) or now_s() > give_up_s:
                     raise
                 if now_s() > began_s + _LAG_S and error.reason not in self._told:
                     self._told.add(error.reason)
-                    limit = "" if is_throttled else " for up to a minute"
+                    limit = "" if is_throttled or is_slow else " for up to a minute"
                     self._on_waiting(f"{error.message}; trying again{limit}")
             await asyncio.sleep(self._connection.backoff_ms(number) / 1000)
         raise AssertionError("unreachable")
@@ -187,7 +193,7 @@ def _check_fetched(request: log_pb.FetchRequest, fetched: log_pb.FetchedPartitio
     is_committed = request.isolation_level != ISOLATION_LEVEL_READ_UNCOMMITTED
     end = fetched.last_stable_offset if is_committed else fetched.high_watermark
     if offset < end and not fetched.record_batches and not fetched.HasField("diverging"):
-        raise from_reason(_STORAGE_ERROR, f"its leader is still reading offset {offset} ({advice})")
+        raise from_reason(_STORAGE_ERROR, f"{_STILL_READING} offset {offset} ({advice})")
 
 
 def is_transient(error: OdradekError) -> bool:

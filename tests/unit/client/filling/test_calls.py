@@ -44,6 +44,10 @@ def test_a_fetch_is_repeated_until_it_has_its_records(answer):
     assert len(leader.told) == 1 and "offset 8" in leader.told[0]
 
 
+def test_a_fetch_outlasts_two_reads_of_two_minutes():
+    assert Leader(chain(repeat(EMPTY, 240), [FULL])).fetch(8) == FULL
+
+
 @pytest.mark.parametrize("answer", [EMPTY, FAILED], ids=["slow", "away"])
 def test_a_fetch_fails_in_the_end_and_names_the_offset(answer):
     leader = Leader(repeat(answer))
