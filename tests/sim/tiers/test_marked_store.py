@@ -4,11 +4,14 @@ from contextlib import contextmanager
 
 import pytest
 from tests.sim.tiers.staged import DELETE_DELAY_S, EARLIEST_LOCAL, TieredStage
-from tests.sim.tiers.test_status import WatchedStage
 
 from odradek.node.tiers.marked_store import MarkedStore
 
 OTHER_MARK = {"odradek-store-0123456789abcdef": b"of another cluster"}
+
+
+def read_problem(stage):
+    return stage.node.broker._node.tiers.read_problem
 
 
 @contextmanager
@@ -38,14 +41,13 @@ def as_release_0_6(monkeypatch):
 
 @pytest.mark.parametrize("stored", [0, 12])
 def test_uploads_wait_for_the_own_store(stored):
-    with WatchedStage() as stage:
+    with TieredStage() as stage:
         stage.create_tiered("t")
         stage.fill("t", stored)
         local_start = stage.offset("t", EARLIEST_LOCAL)
         with elsewhere(stage.bucket) as other:
             stage.restart()
-            (finding,) = stage.about_tiers()
-            assert "lacks this cluster's mark, the file odradek-store-" in finding.problem
+            assert "lacks this cluster's mark, the file odradek-store-" in read_problem(stage)
             stage.fill("t", 22 - stored)
             stage.wait(20)
             assert other == ({}, OTHER_MARK)
@@ -53,7 +55,7 @@ def test_uploads_wait_for_the_own_store(stored):
         stage.wait(20)
         assert stage.offset("t", EARLIEST_LOCAL) == 22
         assert stage.read_from("t", 0) == list(range(22))
-        assert not stage.about_tiers()
+        assert not read_problem(stage)
 
 
 def test_another_store_neither_loses_nor_deletes_objects():

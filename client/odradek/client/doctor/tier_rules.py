@@ -135,7 +135,8 @@ def _frees_no_disk(topics: Sequence[str]) -> DoctorFinding:
     who = f"Topic {topics[0]} has" if len(topics) == 1 else f"{len(topics)} topics have"
     return DoctorFinding(
         "note", "tiers", few(topics),
-        f"{who} tiered storage, but no local retention below the total one: uploads free no disk space.",
+        f"{who} tiered storage, but no local retention below the total one: uploads free no disk space"
+        " until a disk runs short.",
         "Set one, as in `odradek config set topic:TOPIC local.retention.ms=1d`.",
     )  # fmt: skip
 
@@ -155,8 +156,9 @@ def _store_errors(facts: Facts) -> Iterator[DoctorFinding]:
             yield DoctorFinding(
                 "warning", "store", f"node {node.node_id}",
                 f"Node {node.node_id} cannot read from the store: {printable(node.read_error).rstrip('.')}.",
-                "Check the node's keys, and its network to the store. Meanwhile it reads through other nodes. If they"
-                " cannot reach the store either, consumers of old records wait.",
+                "Check the node's keys, its endpoint or mount, and its network to the store. Meanwhile it reads through"
+                " other nodes. If they cannot reach the store either, consumers of old records wait."
+                f" See {_MANUAL}#while-the-store-is-away.",
                 "OdradekStoreReadsFail",
             )  # fmt: skip
         if node.deletion_error:
