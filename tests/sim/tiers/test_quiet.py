@@ -81,6 +81,15 @@ def test_a_partition_that_is_quiet_since_a_power_cut_leaves_the_disk(stage):
     assert stage.local_bytes("t") == 0
 
 
+def test_a_clock_that_is_set_back_keeps_no_segment_open(stage):
+    stage.node.clock.step(288_000)
+    stage.create("t", TIERED)
+    stage.fill("t", 3, age_ms=300_000)
+    stage.node.clock.step(-288_000)
+    stage.wait(12)
+    assert stage.local_bytes("t") == 0
+
+
 def test_a_follower_takes_over_with_an_empty_log(pair):
     pair.create("t", TIERED | BY_AGE, replicas=(1, 2))
     producer = pair.new_producer()

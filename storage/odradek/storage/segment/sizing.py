@@ -108,6 +108,8 @@ def is_due_for_upload(active: Segment, config: LogConfig, now_ms: int) -> bool:
 
 def _open_ms(active: Segment, now_ms: int) -> int:
     """Return for how long a segment has had records, even if their timestamps are old or in the future."""
+    if active.created_ms and active.created_ms > now_ms:  # the clock was set back
+        active.created_ms = now_ms
     first_ms = active.look_up_first_timestamp()
     if 0 <= first_ms <= now_ms:
         return now_ms - max(first_ms, active.created_ms or 0)
