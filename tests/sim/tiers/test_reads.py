@@ -273,7 +273,9 @@ def test_a_reader_gets_the_block_that_has_evicted_its_trailer(monkeypatch):
     with TieredStage() as stage:
         stage.create_tiered("t")
         stage.fill("t", 22)
-        assert stage.read_from("t", 0) == list(range(22))
+        offsets, seconds = stage.seconds_of(lambda: stage.read_from("t", 0))
+        assert offsets == list(range(22))
+        assert seconds < 1, "the trailers that are read ahead keep no block out"
 
 
 def test_a_fetch_of_many_partitions_loads_only_some_at_a_time(stage, monkeypatch):

@@ -71,6 +71,8 @@ class _CachedPart:
     """A part that is being loaded, or the result of its load."""
 
     began_ms: int
+    is_ahead: bool
+    """Whether its reader has other parts to read first."""
     loaded: Wait = field(default_factory=Wait)
     result: Trailer | Block | ErrorCode | None = None
 
@@ -147,7 +149,7 @@ class PartCache:
         """Whether a load has been running for much longer than a store usually takes."""
         return self._timer.monotonic_ms() - self._entries[part].began_ms >= _SLOW_MS
 
-    def load(self, part: ObjectPart) -> Wait:
+    def load(self, part: ObjectPart, *, is_ahead: bool = False) -> Wait:
         """Load a part unless it is here, and return the load's end. If too much is pinned, return when to ask again."""
         if part in self._entries:
             return self._entries[part].loaded
@@ -155,7 +157,7 @@ class PartCache:
         if pinned_bytes and pinned_bytes + part.cached_size > self.bytes_max:
             self._has_room = self._has_room or Wait()
             return self._has_room
-        entry = self._entries[part] = _CachedPart(self._timer.monotonic_ms())
+        entry = self._entries[part] = _CachedPart(self._timer.monotonic_ms(), is_ahead)
         self._parts_of[part.remote] += 1
         self.room.add(part, part.cached_size)
         for evicted in self.room.evict():
@@ -206,6 +208,9 @@ class PartCache:
             self.room.end_pin_by(part, now_ms + (_READING_MS if part.place is None else _PINNED_MS))
         if isinstance(entry.result, tuple):
             self._trailers[part.remote] = entry.result
+            if entry.is_ahead:  # in a small cache, its pin would keep out the block that the reader waits for
+                self._on_unpinning(part)
+                self.room.keep_trailer(part, now_ms)
         self._timer.schedule(now_ms + _SWEEP_MS)
         entry.loaded.end()
 

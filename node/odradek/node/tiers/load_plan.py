@@ -75,7 +75,7 @@ class LoadPlan:
             if not has_nothing and (is_crowded or self._held_bytes >= share_bytes):
                 return
             # Another reader may have loaded the part while this pass paused.
-            ready = cache.load(part)
+            ready = cache.load(part, is_ahead=depth > 0)
             if not depth:
                 self._wake_after(partition, ready)
             if cache.peek(part) is None:
