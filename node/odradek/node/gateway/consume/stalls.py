@@ -1,6 +1,7 @@
 """Notices the partitions of a Consume stream that wait for tiered storage, so that the client can tell its user.
 
 Such a wait has no error that would end the stream: the store may come back, and the other partitions go on.
+While other partitions get records from the store, one without any may only await its turn (`tiers/load_plan`).
 """
 
 from __future__ import annotations
@@ -46,12 +47,18 @@ class StallWatch:
                 await run(self._look(list(self._progress.values())))
 
     def _look(self, partitions: list[ConsumeProgress]) -> Steps[None]:
+        has_moved = False
+        for key, position in self._looks:
+            known = self._progress.get(key)
+            has_moved |= known is not None and known.position != position
+            yield
         looks = {}
         stalled = pb.Stalled()
         for one in partitions:
             if self._needs_stored_records(one):
-                count = looks[one.key, one.position] = self._looks.get((one.key, one.position), 0) + 1
-                if count == _LOOKS and len(stalled.partitions) < _NAMED_MAX:
+                before = self._looks.get((one.key, one.position), 0)
+                count = looks[one.key, one.position] = before if has_moved else before + 1
+                if before < count == _LOOKS and len(stalled.partitions) < _NAMED_MAX:
                     stalled.partitions.add(topic=one.topic, partition=one.index, offset=one.position)
             yield
         self._looks = looks
