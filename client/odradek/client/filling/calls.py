@@ -164,9 +164,7 @@ class Calls:
                     text = f"cluster {self._cluster_id} was replaced by cluster {self._connection.cluster_id}"
                     raise from_reason(OTHER_CLUSTER, f"{text}: run the command again") from None
                 is_throttled = error.reason == "THROTTLING_QUOTA_EXCEEDED"
-                is_slow = (
-                    _STILL_READING in error.message and now_s() < began_s + _SLOW_READ_FACTOR * PATIENCE_S
-                )
+                is_slow = is_slow_read(error, now_s() - began_s)
                 if is_throttled or is_slow:  # the node works, and takes the call in its turn
                     give_up_s = now_s() + PATIENCE_S
                 elif not is_transient(error) or now_s() > give_up_s:
@@ -194,6 +192,11 @@ def _check_fetched(request: log_pb.FetchRequest, fetched: log_pb.FetchedPartitio
     end = fetched.last_stable_offset if is_committed else fetched.high_watermark
     if offset < end and not fetched.record_batches and not fetched.HasField("diverging"):
         raise from_reason(_STORAGE_ERROR, f"{_STILL_READING} offset {offset} ({advice})")
+
+
+def is_slow_read(error: OdradekError, waited_s: float) -> bool:
+    """Whether the leader of a Fetch has met no failure, and may still get the records from a slow store."""
+    return _STILL_READING in error.message and waited_s < _SLOW_READ_FACTOR * PATIENCE_S
 
 
 def is_transient(error: OdradekError) -> bool:

@@ -1,16 +1,21 @@
 """Calls to a leader that reads from tiered storage, or waits for its uploads."""
 
 import asyncio
+from functools import partial
 from itertools import chain, repeat
 from types import SimpleNamespace
 
 import pytest
 from tests.support.in_process.virtual_loop import VirtualLoop
 
+from odradek.client.backup.saving.fetching import fetch
+from odradek.client.backup.saving.unreadable_topics import AWAY_S, TopicLeftOutError, UnreadableTopics
 from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import PATIENCE_S, Calls
+from odradek.v1.backup_service_pb2 import TopicSnapshot
 from odradek.v1.log_service_pb2 import FetchedPartition, FetchRequest, FetchResponse
 from odradek.v1.record_pb2 import ISOLATION_LEVEL_READ_COMMITTED, ISOLATION_LEVEL_READ_UNCOMMITTED
+from odradek.v1.topic_service_pb2 import ListPartitionsResponse
 
 EMPTY = FetchedPartition(high_watermark=9, last_stable_offset=5)
 FULL = FetchedPartition(high_watermark=9, last_stable_offset=5, record_batches=b"batch")
@@ -67,3 +72,32 @@ def test_a_throttled_call_is_repeated_for_as_long_as_that_lasts():
     throttled = FetchedPartition(error={"reason": "THROTTLING_QUOTA_EXCEEDED", "retriable": True})
     leader = Leader(chain(repeat(throttled, 600), [FAILED, FULL]))
     assert leader.fetch(8) == FULL and leader.waited_s > 600
+
+
+class BackedUpLeader(Leader):
+    """Serves the fetches of a backup, and knows of no unreadable object."""
+
+    async def send(self, request):
+        return ListPartitionsResponse()
+
+    def fetch_for(self, unreadable, name):
+        on_unread = partial(unreadable.on_unread, TopicSnapshot(name=name, topic_id=name.encode()), 0)
+        with asyncio.Runner(loop_factory=VirtualLoop) as runner:
+            return runner.run(fetch(self, name, 0, 3, None, waits=True, on_unread=on_unread))
+
+
+def test_a_backup_has_a_topic_although_two_reads_take_two_minutes_each():
+    leader = BackedUpLeader(chain(repeat(EMPTY, 240), [FULL]))
+    assert leader.fetch_for(UnreadableTopics(leader, pytest.fail), "t") == FULL
+
+
+@pytest.mark.parametrize(("answer", "patience_s"), [(FAILED, AWAY_S), (EMPTY, 300)], ids=["fails", "hangs"])
+def test_a_backup_waits_only_once_for_a_store_that_is_away(answer, patience_s):
+    leader = BackedUpLeader(repeat(answer))
+    warnings = []
+    unreadable = UnreadableTopics(leader, warnings.append)
+    for name, least_s in ("first", patience_s), ("second", 0):
+        with pytest.raises(TopicLeftOutError):
+            leader.fetch_for(unreadable, name)
+        assert least_s <= leader.waited_s < least_s + 5
+        assert f"{name}/0 stops at offset 3" in warnings.pop()

@@ -11,12 +11,12 @@ from collections.abc import Callable
 from typing import Final
 
 from odradek.client.errors import OdradekError
-from odradek.client.filling.calls import Calls
+from odradek.client.filling.calls import Calls, is_slow_read
 from odradek.client.unreadable import NO_ANSWER, UnreadableRanges
 from odradek.v1.backup_service_pb2 import TopicSnapshot
 
 AWAY_S: Final = 35.0
-"""For how long a backup waits for the store. A node repeats a request without an answer after 30 s."""
+"""For how long a backup waits for a store that fails. One that is only slow gets minutes (`is_slow_read`)."""
 RETRY_S: Final = 2.0
 """For how long it waits for an object that is known to be unreadable, or once the store has turned out to be away.
 A node repeats its last error for a moment, even if the object is back."""
@@ -44,10 +44,12 @@ class UnreadableTopics:
     ) -> None:
         """Hear of a fetch that has brought no records. Raises TopicLeftOutError unless it is to be repeated."""
         self.raise_if_left_out(topic)
-        is_damaged = error.reason == "CORRUPT_MESSAGE"
         if waited_s < RETRY_S:
             error.is_retriable = True
             return
+        if is_slow_read(error, waited_s) and not self._is_store_away:
+            return
+        is_damaged = error.reason == "CORRUPT_MESSAGE"
         cause = (await UnreadableRanges.look_up(self._calls.send, topic.name)).cause(index, offset)
         if not cause and not is_damaged:
             self._is_store_away |= waited_s >= AWAY_S
