@@ -3,6 +3,7 @@
 Sizes are a hundredth of the real ones: a block has 10 kB, and the cache has room for a dozen of them.
 """
 
+import asyncio
 from collections import Counter
 
 import pytest
@@ -159,6 +160,24 @@ def test_reads_that_hang_do_not_use_up_a_consumers_share(stage):
     consumer.poll()
     consumer.poll()
     assert stage.bucket.parts_read == 8, "twice the share, which is all that may be pinned ahead"
+
+
+@pytest.mark.ci
+def test_what_is_read_ahead_of_a_block_that_hangs_holds_up_no_other_partition(stage, monkeypatch):
+    stage.create_tiered("long", {"internal.segment.bytes": 8 * BLOCK_BYTES})
+    stage.fill("long", 81, value=bytes(BATCH_BYTES - 80))
+    read_part = stage.bucket.read_part
+
+    async def hang_at_second_block(name, position, size):
+        if name in stage.objects("long") and BLOCK_BYTES // 2 < position < BLOCK_BYTES * 3 // 2:
+            await asyncio.sleep(60)
+        return await read_part(name, position, size)
+
+    monkeypatch.setattr(stage.bucket, "read_part", hang_at_second_block)
+    stuck_at = stage.fetch("long", 0).offsets[-1] + 1
+    for _ in range(3):
+        assert not stage.fetch("long", stuck_at, max_wait_ms=500).offsets
+    assert stage.fetch_all({"long": stuck_at, "t0": 0}, max_wait_ms=500)["t0"].offsets
 
 
 def test_a_search_that_is_repeated_downloads_nothing(stage):

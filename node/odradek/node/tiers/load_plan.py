@@ -52,6 +52,8 @@ class LoadPlan:
         self._wake_after = wake_after
         self._seen: set[ObjectPart] = set()
         self._held_bytes = 0
+        self._can_go_on = False
+        """Whether some partition's very next part is here, or is about to arrive. Read-ahead does not count."""
         self._loads = 0
         self._missing: list[_Missing] = []
         self._numbers = count()
@@ -70,7 +72,7 @@ class LoadPlan:
         share_bytes = min(share_bytes, _SHARE_BYTES_MAX)
         while self._missing and self._loads < _LOADS_MAX:
             depth, turn, _, partition, part, following = heapq.heappop(self._missing)
-            has_nothing = not (self._held_bytes or self.has_records or depth)
+            has_nothing = not (self._can_go_on or self.has_records or depth)
             is_crowded = cache.room.pinned_bytes + part.cached_size > _PINNED_PART_MAX * cache.bytes_max
             if not has_nothing and (is_crowded or self._held_bytes >= share_bytes):
                 return
@@ -101,10 +103,14 @@ class LoadPlan:
         found = self._cache.peek(part)
         if isinstance(found, Block):
             self._cache.keep(part)
-            self._held_bytes += part.cached_size
+            self._count(part, depth)
         elif isinstance(found, Wait):
             self._loads += 1
             if not self._cache.is_slow(part):
-                self._held_bytes += part.cached_size
+                self._count(part, depth)
             if not depth:
                 self._wake_after(partition, found)
+
+    def _count(self, part: ObjectPart, depth: int) -> None:
+        self._held_bytes += part.cached_size
+        self._can_go_on |= not depth
