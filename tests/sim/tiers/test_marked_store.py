@@ -5,6 +5,7 @@ from contextlib import contextmanager
 import pytest
 from tests.sim.tiers.staged import DELETE_DELAY_S, EARLIEST_LOCAL, TieredStage
 
+from odradek.node.tiers import marked_store
 from odradek.node.tiers.marked_store import MarkedStore
 
 OTHER_MARK = {"odradek-store-0123456789abcdef": b"of another cluster"}
@@ -138,3 +139,17 @@ def test_an_empty_bucket_of_release_0_6_gets_its_mark_when_the_brokers_agree(mon
         stage.start(stage.other)
         stage.wait(20)
         assert (len(own.marks), stage.tier("t").end_offset) == (1, 6)
+
+
+def test_a_deleted_mark_comes_back_although_most_partitions_have_one_object(monkeypatch):
+    monkeypatch.setattr(marked_store, "_SAMPLED_PARTITIONS", 1)
+    with TieredStage() as stage:
+        for name in "ab":
+            stage.create_tiered(name)
+            stage.fill(name, 6)
+        *_, (last_id, _) = stage.node.broker._node.image.tiers
+        (busy,) = (name for name, topic_id in stage.topic_ids.items() if topic_id == last_id)
+        stage.fill(busy, 5)
+        stage.bucket.marks.clear()
+        stage.fill(busy, 5)
+        assert stage.tier(busy).end_offset == 15

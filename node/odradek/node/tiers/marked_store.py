@@ -75,7 +75,7 @@ class MarkedStore:
     async def write(self, name: str, data: bytes | bytearray) -> None:
         await self._require_mark()
         await self._store.write(name, data)
-        # Another store may have taken the write, and may have left again: each of these alone misses one case.
+        # The URL may have led elsewhere meanwhile. If it still does, the mark is missing, and otherwise the object is.
         await self._require_mark()
         if not await self._has(name):
             raise StoreUnavailableError(f"{self._url} lacks {name}, which was just written there")
@@ -144,14 +144,13 @@ class MarkedStore:
     async def _doubt(self) -> str:
         """Return why a store without the mark may be another one, or empty if it is proven to be the cluster's own."""
         image = self._ports.image()
-        samples = _oldest_and_newest(image)
         if image.store_mark:
             # One object proves too little: an upload may have reached another store, and its repetition the right one.
-            for oldest, newest in samples:
-                if oldest != newest and await self._has(oldest) and await self._has(newest):
+            for oldest, newest in _oldest_and_newest(image, objects_min=2):
+                if await self._has(oldest) and await self._has(newest):
                     return ""
             return "its objects do not show that it is the right one"
-        if samples:
+        if samples := _oldest_and_newest(image, objects_min=1):
             for name in chain(*samples):
                 if await self._has(name):
                     return ""
@@ -182,9 +181,9 @@ def _mark_id(image: MetadataImage) -> bytes:
     return min(ids)
 
 
-def _oldest_and_newest(image: MetadataImage) -> list[tuple[str, str]]:
+def _oldest_and_newest(image: MetadataImage, *, objects_min: int) -> list[tuple[str, str]]:
     """Return the names of the oldest and the newest object of a few partitions, since the store may have lost some."""
-    with_objects = ((key, row.stored) for key, row in image.tiers.items() if row.stored)
+    with_objects = ((key, row.stored) for key, row in image.tiers.items() if len(row.stored) >= objects_min)
     return [
         (stored.first.name(*key), stored.last.name(*key))
         for key, stored in islice(with_objects, _SAMPLED_PARTITIONS)
