@@ -9,12 +9,13 @@ gRPC hides its sockets. They are found among the descriptors of the process by t
 
 from __future__ import annotations
 
+import _socket
 import asyncio
 import os
 import socket
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from typing import Final
 
 TCP_TIMEOUT_MS: Final = 1_501
@@ -77,27 +78,28 @@ def _shorten_all() -> None:
 
 
 def _shorten(descriptor: int) -> None:
-    # gRPC may close the descriptor at any time, and another socket may get its number. A copy stays what it is.
+    # gRPC may have closed the socket since the search, and another file may have its number. So the timeout is read
+    # again just before it is set. A duplicate would be no safer: closing it releases the process's locks on a file.
     with suppress(OSError):
-        copy = os.dup(descriptor)
+        one = _borrow(descriptor)
         try:
-            if wanted_ms := _WANTED_MS.get(_timeout_ms(copy)):
-                with _borrowed(copy) as one:
-                    one.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, wanted_ms)
+            if wanted_ms := _WANTED_MS.get(one.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT)):
+                one.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, wanted_ms)
         finally:
-            os.close(copy)
+            one.detach()
 
 
 def _timeout_ms(descriptor: int) -> int:
-    with _borrowed(descriptor) as one:
-        return one.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT)
-
-
-@contextmanager
-def _borrowed(descriptor: int) -> Iterator[socket.socket]:
-    # Without SOCK_NONBLOCK, a default timeout would make the socket non-blocking, also for its owner.
-    one = socket.socket(type=socket.SOCK_STREAM | socket.SOCK_NONBLOCK, fileno=descriptor)
+    one = _borrow(descriptor)
     try:
-        yield one
+        return one.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT)
     finally:
         one.detach()
+
+
+def _borrow(descriptor: int) -> _socket.socket:
+    """Return an object for a socket of any owner. The caller must `detach` it, or it would close the socket.
+
+    The socket's blocking mode must stay. gevent's class would change it, and so would a default timeout without
+    SOCK_NONBLOCK."""
+    return _socket.socket(_socket.AF_INET, _socket.SOCK_STREAM | _socket.SOCK_NONBLOCK, 0, descriptor)
