@@ -35,10 +35,9 @@ class _Share(NamedTuple):
 
 
 class _RankedBinding(NamedTuple):
-    """A binding that sorts before the lighter ones, and before later ones of its weight."""
+    """A binding that sorts before the lighter ones. At equal weight, a queue's comes first, and then an owner's."""
 
     negated_weight: float
-    number: int
     target: BindingTarget
 
 
@@ -54,16 +53,16 @@ class HashedBindings:
         self._shares: dict[str, _Share] = {}
         """Both are by destination."""
 
-    def add(self, binding: AmqpBindingRecord, number: int) -> None:
+    def add(self, binding: AmqpBindingRecord) -> None:
         # A restore may add a binding that was made for an earlier exchange of this name.
         if weight_of(binding.routing_key):
-            insort(self._ranked.setdefault(binding.destination, []), _ranked(binding, number))
+            insort(self._ranked.setdefault(binding.destination, []), _ranked(binding))
             self._update_share(binding.destination)
 
-    def remove(self, binding: AmqpBindingRecord, number: int) -> None:
+    def remove(self, binding: AmqpBindingRecord) -> None:
         if weight_of(binding.routing_key):
             ranked = self._ranked[binding.destination]
-            del ranked[bisect_left(ranked, _ranked(binding, number))]
+            del ranked[bisect_left(ranked, _ranked(binding))]
             self._update_share(binding.destination)
 
     def _update_share(self, destination: str) -> None:
@@ -93,8 +92,8 @@ class HashedBindings:
         return routing_key.encode(errors="surrogateescape")
 
 
-def _ranked(binding: AmqpBindingRecord, number: int) -> _RankedBinding:
-    return _RankedBinding(-float(binding.routing_key), number, target_of(binding))
+def _ranked(binding: AmqpBindingRecord) -> _RankedBinding:
+    return _RankedBinding(-float(binding.routing_key), target_of(binding))
 
 
 def _header_key(field: bytes) -> bytes:

@@ -1,13 +1,12 @@
 """Holds the bindings of an exchange in the form in which its type searches them. Pure.
 
 Each type files its bindings in a trie, so that adding one, removing one and routing a message cost the same however
-many other bindings there are. A binding has a *number*, which rises in the order in which they are added.
+many other bindings there are. The order in which bindings are added has no effect on where a message goes.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Hashable, Sequence
 from dataclasses import dataclass, field
 from math import isnan
 from typing import Any, Final, NamedTuple
@@ -24,7 +23,9 @@ _NAN_OF_MESSAGE: Final = object()
 
 
 class BindingTarget(NamedTuple):
-    """What a binding does with a message that matches it. Many bindings may have the same target."""
+    """What a binding does with a message that matches it. Many bindings may have the same target.
+
+    The maker of a binding is an *owner* if it may create the exchange and publish to it, and else a *subscriber*."""
 
     destination: str
     is_to_exchange: bool
@@ -42,28 +43,8 @@ class _TrieNode:
     is_many: bool = False
     """Whether its word is `#`, which in a topic exchange can take further words."""
     next: dict[Hashable, _TrieNode] = field(default_factory=dict)
-    numbers: dict[BindingTarget, list[int]] = field(default_factory=dict)
-    """The ascending numbers of the bindings with each target."""
-    targets: list[BindingTarget] | None = None
-    """Caches `_targets_of` this node."""
-
-
-def _targets_of(nodes: Iterable[_TrieNode]) -> list[BindingTarget]:
-    """Return the targets of these nodes' bindings, in the order of the bindings.
-
-    The order decides whether a queue's message is delayed if only some ways there have a delayed exchange. For that,
-    only the first and the last binding with a target count, so the others are left out."""
-    by_number = {}
-    for node in nodes:
-        for target, numbers in node.numbers.items():
-            by_number[numbers[0]] = by_number[numbers[-1]] = target
-    return [by_number[number] for number in sorted(by_number)]
-
-
-def _cached_targets(node: _TrieNode) -> list[BindingTarget]:
-    if node.targets is None:
-        node.targets = _targets_of([node])
-    return node.targets
+    targets: dict[BindingTarget, int] = field(default_factory=dict)
+    """How many of its bindings have each target."""
 
 
 class TrieMatcher:
@@ -74,37 +55,34 @@ class TrieMatcher:
     def __init__(self) -> None:
         self._root = _TrieNode()
 
-    def add(self, binding: AmqpBindingRecord, number: int) -> None:
+    def add(self, binding: AmqpBindingRecord) -> None:
+        target = target_of(binding)
         for path in self._paths(binding):
             node = self._root
             for step in path:
                 node = node.next.get(step) or node.next.setdefault(step, _TrieNode(is_many=step == "#"))
-            node.numbers.setdefault(target_of(binding), []).append(number)
-            node.targets = None
+            node.targets[target] = node.targets.get(target, 0) + 1
 
-    def remove(self, binding: AmqpBindingRecord, number: int) -> None:
+    def remove(self, binding: AmqpBindingRecord) -> None:
         target = target_of(binding)
         for path in self._paths(binding):
             nodes = [self._root]
             for step in path:
                 nodes.append(nodes[-1].next[step])
             node = nodes.pop()
-            numbers = node.numbers[target]
-            removed = numbers.pop(bisect_left(numbers, number))
-            assert removed == number, f"binding {number} of {binding.source} is filed as {removed}"
-            if not numbers:
-                del node.numbers[target]
-            node.targets = None
-            while nodes and not node.numbers and not node.next:
+            node.targets[target] -= 1
+            if not node.targets[target]:
+                del node.targets[target]
+            while nodes and not node.targets and not node.next:
                 node = nodes.pop()
                 del node.next[path[len(nodes)]]
 
     def matching(
         self, routing_keys: Sequence[str], headers: Table, properties: Properties
     ) -> list[BindingTarget]:
-        found = []
+        found: list[BindingTarget] = []
         for node in self._ends(routing_keys, headers):
-            found += _cached_targets(node)
+            found += node.targets
         return found
 
     def _paths(self, binding: AmqpBindingRecord) -> Sequence[_Path]:
@@ -175,8 +153,8 @@ class HeadersMatcher(TrieMatcher):
     def matching(
         self, routing_keys: Sequence[str], headers: Table, properties: Properties
     ) -> list[BindingTarget]:
-        ends = self._ends(routing_keys, headers)
-        return _cached_targets(ends[0]) if len(ends) == 1 else _targets_of(ends)
+        # The search follows the order of a set, which differs between processes. A simulation must be repeatable.
+        return sorted(super().matching(routing_keys, headers, properties))
 
     def _paths(self, binding: AmqpBindingRecord) -> Sequence[_Path]:
         wanted = read_table(binding.arguments)
@@ -194,7 +172,7 @@ class HeadersMatcher(TrieMatcher):
         ends, left = [], [self._root]
         while left:
             node = left.pop()
-            if node.numbers:
+            if node.targets:
                 ends.append(node)
             if node.next:
                 left += [node.next[condition] for condition in node.next.keys() & met]

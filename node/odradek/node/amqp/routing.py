@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from itertools import count
 from typing import Final, NamedTuple
 
 from odradek.node.amqp.arguments import EXCHANGE_TYPES, exchange_options
@@ -48,7 +46,9 @@ def routing_type(exchange: AmqpExchangeRecord) -> str:
 
 
 class ReachedQueue(NamedTuple):
-    """A queue that a message reaches."""
+    """A queue that a message reaches.
+
+    Of several ways there, one without a subscriber's binding counts first, and then one without a delayed exchange."""
 
     queue: DeclaredQueueRecord
     is_delayed: bool
@@ -77,17 +77,14 @@ class _FollowedExchange:
             HashedBindings(exchange.arguments) if kind == CONSISTENT_HASH_TYPE else _MATCHERS[kind]()
         )
         self.bindings: PersistentMap[BindingKey, AmqpBindingRecord] = PersistentMap()
-        self._numbers: dict[BindingKey, int] = {}
-        self._next_numbers = count()
 
     def follow(self, bindings: PersistentMap[BindingKey, AmqpBindingRecord]) -> None:
         """Apply the difference to another version. That may be an older one, as for a round of dead letters."""
         removed, added = bindings.difference_from(self.bindings)
-        for key, binding in removed.items():
-            self.matcher.remove(binding, self._numbers.pop(key))
-        for key, binding in added.items():
-            number = self._numbers[key] = next(self._next_numbers)
-            self.matcher.add(binding, number)
+        for binding in removed.values():
+            self.matcher.remove(binding)
+        for binding in added.values():
+            self.matcher.add(binding)
         self.bindings = bindings
 
 
@@ -119,7 +116,7 @@ class ExchangeRouter:
         headers: Table,
         properties: Properties,
     ) -> Routed:
-        """Each exchange sees the message once, and each queue gets it once.
+        """Each queue gets the message once. The result depends on the image, but not on the order of its bindings.
 
         The alias of a deleted topic gets nothing, and neither does a queue that is only left to be deleted."""
         routed = Routed()
@@ -129,14 +126,15 @@ class ExchangeRouter:
                     image, routed, resource_name(first.vhost, key), is_delayed=False, is_optional=False
                 )
             return routed
-        left = deque([(first, False, False)])
+        left = [(first, False, False)]
         seen = set()
         while left:
             exchange, is_delayed, is_optional = left.pop()
-            if exchange.key in seen:
-                continue
-            seen.add(exchange.key)
             is_delayed |= exchange.kind == DELAYED_TYPE
+            # An exchange is searched again for another kind of way, because that may be the one that counts.
+            if (way := (exchange.key, is_delayed, is_optional)) in seen:
+                continue
+            seen.add(way)
             targets = []
             if (matcher := self._matcher_of(image, exchange)) is not None:
                 routed.has_read_content |= matcher.reads_content
@@ -146,9 +144,7 @@ class ExchangeRouter:
                 if not one.is_to_exchange:
                     _add_queue(image, routed, one.destination, is_delayed, leads_to_optional)
                 elif further := _by_key(image, first, one.destination):
-                    # Subscribers' ways come last, so that an owner's way to the same exchange counts.
-                    add = left.appendleft if leads_to_optional else left.append
-                    add((further, is_delayed, leads_to_optional))
+                    left.append((further, is_delayed, leads_to_optional))
             alternate = None if targets else _alternate_of(image, exchange)
             if alternate and (further := find_exchange(image, first.vhost, alternate)):
                 left.append((further, is_delayed, is_optional))
@@ -184,7 +180,7 @@ def _add_queue(image: MetadataImage, routed: Routed, key: str, is_delayed: bool,
     if queue.owner and has_ended_with_node(image, queue.owner):
         return
     known = routed.queues.get(key)
-    if known is None or (known.is_optional and not is_optional):
+    if known is None or (is_optional, is_delayed) < (known.is_optional, known.is_delayed):
         routed.queues[key] = ReachedQueue(queue, is_delayed, is_optional)
 
 

@@ -121,8 +121,7 @@ class PersistentMap(Mapping[K, V], Generic[K, V]):
     def difference_from(self, other: PersistentMap[K, V]) -> tuple[dict[K, V], dict[K, V]]:
         """Return the entries to remove from `other`, and those to add then, to get this map.
 
-        It skips the parts that the two share, and compares values by identity. An entry that has moved within its leaf
-        is removed and added, with those behind it, so that the steps also give a small map's order."""
+        It skips the parts that the two share, and compares values by identity."""
         removed: dict[K, V] = {}
         added: dict[K, V] = {}
         _compare(other._root, self._root, removed, added)
@@ -193,15 +192,9 @@ def _compare(before: Node, after: Node, removed: dict[K, V], added: dict[K, V]) 
             if earlier is not later:
                 _compare(earlier, later, removed, added)
         return
-    unmatched = _entries(after)
-    expected = next(unmatched, None)
-    for key, value in _entries(before):
-        if expected is not None and expected[1] is value and expected[0] == key:
-            expected = next(unmatched, None)
-        else:
-            removed[key] = value
-    if expected is not None:
-        added.update([expected, *unmatched])
+    old, new = dict(_entries(before)), dict(_entries(after))
+    removed.update({key: value for key, value in old.items() if new.get(key) is not value})
+    added.update({key: value for key, value in new.items() if old.get(key) is not value})
 
 
 def _entries(node: Node) -> Iterator[tuple[Any, Any]]:

@@ -20,8 +20,8 @@ def table(values):
 
 def hashed(weights, exchange_arguments=()):
     bindings = HashedBindings(write_table(table(dict(exchange_arguments))))
-    for number, (name, weight) in enumerate(weights.items()):
-        bindings.add(AmqpBindingRecord(destination=name, routing_key=str(weight)), number)
+    for name, weight in weights.items():
+        bindings.add(AmqpBindingRecord(destination=name, routing_key=str(weight)))
     return bindings
 
 
@@ -51,7 +51,7 @@ def test_only_the_keys_of_a_destination_move_when_it_comes_or_goes():
 def test_the_heaviest_binding_of_a_destination_counts_until_it_is_removed():
     bindings, heavy = hashed({"a": 1, "b": 2}), AmqpBindingRecord(destination="a", routing_key="9")
     for change, weight in (bindings.add, 9), (bindings.remove, 1):
-        change(heavy, 2)
+        change(heavy)
         chosen = [bindings.matching([key], {}, {})[0].destination for key in KEYS[:100]]
         assert chosen == destinations({"a": weight, "b": 2}, KEYS[:100])
 

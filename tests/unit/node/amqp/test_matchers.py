@@ -103,7 +103,6 @@ def random_change(random, world, exchanges, queues):
 @pytest.mark.parametrize("has_large_maps", [False, True])
 @pytest.mark.parametrize("seed", [1, *(pytest.param(one, marks=pytest.mark.ci) for one in range(2, 6))])
 def test_a_router_that_follows_changes_routes_like_a_new_one(seed, has_large_maps, monkeypatch):
-    """A map of several leaves has no order of binding, which a delayed exchange beside another way would show."""
     if has_large_maps:
         monkeypatch.setattr(persistent_map, "_LEAF_ENTRIES_MAX", 3)
     random, queues = Random(seed), ["q", "r", "s", "u"]
@@ -115,10 +114,6 @@ def test_a_router_that_follows_changes_routes_like_a_new_one(seed, has_large_map
         image = random.choice(images[-3:])  # dead letters may be routed by an earlier image
         message = random.choice(KINDS), [random_key(random), random_key(random)], random_headers(random)
         followed, fresh = (reached(router, image, *message) for router in (world.router, ExchangeRouter()))
-        if has_large_maps:
-            followed, fresh = (
-                {key: one.is_optional for key, one in each.items()} for each in (followed, fresh)
-            )
         assert followed == fresh, message
         reached_count += len(fresh)
     assert reached_count > 200
@@ -149,16 +144,25 @@ def test_a_headers_exchange_agrees_with_the_definition():
         assert reached(world.router, world.image, "e", [""], headers).keys() == expected, headers
 
 
+@pytest.mark.parametrize("order", ["ab", "ba"])
+@pytest.mark.parametrize("end", ["q", "inner"])
 @pytest.mark.parametrize(
-    ("order", "is_delayed"), [("ab", True), ("ba", False), ("aba", False), ("abab", True)]
+    ("subscribed", "is_delayed"), [("", False), ("a", True), ("b", False), ("ab", False)]
 )
-def test_of_two_ways_through_exchanges_the_one_that_was_bound_last_counts(order, is_delayed):
-    exchanges = exchange("e", "fanout"), exchange("a", "fanout"), exchange("b", "fanout", is_delayed=True)
-    world = World([*exchanges, queue("q"), binding("a", "q"), binding("b", "q")])
-    for number, name in enumerate(order):
-        world.commit([binding("e", name, str(number), is_to_exchange=True)])
-        found = reached(world.router, world.image, "e", [""], {})
-    assert found["amqp.q"].is_delayed == is_delayed
+def test_an_owners_way_counts_first_and_then_one_without_a_delay(order, end, subscribed, is_delayed):
+    exchanges = [exchange(name, "fanout", is_delayed=name == "b") for name in ("e", "a", "b", "inner")]
+    ways = [binding("e", name, is_to_exchange=True, is_of_subscriber=name in subscribed) for name in order]
+    ends = [binding(name, end, is_to_exchange=end == "inner") for name in order]
+    world = World([*exchanges, queue("q"), binding("inner", "q"), *ways, *ends])
+    found = reached(world.router, world.image, "e", [""], {})["amqp.q"]
+    assert (found.is_delayed, found.is_optional) == (is_delayed, subscribed == "ab")
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_of_two_bindings_with_one_weight_a_hashing_exchange_follows_the_owners(order):
+    rows = [binding("e", "q", "1"), binding("e", "q", "1", {"a": field_of(1)}, is_of_subscriber=True)]
+    world = World([exchange("e", HASH), queue("q"), *rows[::order]])
+    assert not reached(world.router, world.image, "e", [""], {})["amqp.q"].is_optional
 
 
 def test_nothing_is_kept_of_removed_bindings():

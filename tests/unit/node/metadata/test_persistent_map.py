@@ -64,4 +64,4 @@ def test_the_difference_of_two_versions_leads_from_either_to_the_other(size):
         removed, added = after.difference_from(before)
         assert removed.items() <= before.items()
         assert {key: value for key, value in before.items() if key not in removed} | added == dict(after)
-        assert len(added) <= 130
+        assert len(removed) + len(added) == 5
