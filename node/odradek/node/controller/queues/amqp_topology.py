@@ -1,7 +1,7 @@
 """Turns changes of AMQP's queues, exchanges and bindings into metadata records, as pure functions.
 
 A queue's row, its topic and its group's configs come and go in one entry, and no binding outlives either of its ends.
-So if a deletion has too many bindings for one entry, they go first (`bindings_to_remove_first`).
+So if a deletion has too many bindings for one entry, they go first (`first_part`).
 Each change may be repeated. One that finds a row in its way changes nothing, and the caller then compares the two.
 """
 
@@ -41,7 +41,7 @@ CreateTopics = Callable[[Sequence[NewTopic]], Steps[ControllerResult[list[TopicO
 EXTRA_LEADERSHIPS_MAX: Final = 100
 """A broker that leads so many partitions more than the average has no claim to the queues that are declared at it."""
 UNBOUND_BYTES_MAX: Final = 4 * 1024 * 1024
-"""The most bytes of bindings that one entry removes, which is half of what an entry may have."""
+"""The most bytes of bindings that one entry removes, which leaves as much room for their exchanges."""
 
 
 def create_queue(
@@ -224,20 +224,35 @@ def removals(
     return records
 
 
-def bindings_to_remove_first(records: Iterable[Record]) -> Steps[list[Record]]:
-    """If a change removes too many bindings for one entry, return a part of them. The change must then be repeated.
+def first_part(image: MetadataImage, records: Sequence[Record]) -> Steps[list[Record]]:
+    """If a change removes too many bindings for one entry, return a part of it. The change must then be repeated.
 
-    Each exchange keeps a binding, because the removal of its last one is what deletes an auto-delete exchange."""
-    part: list[Record] = []
-    sources: set[str] = set()
+    The part has the bindings that `removals` has found last, so that the repetition still finds all the others. An
+    exchange that the change removes goes with the last of its bindings."""
+    bindings: dict[BindingKey, AmqpBindingRecord] = {}
     size = 0
-    for record in records:
+    for record in reversed(records):
         if isinstance(record, AmqpBindingRecord) and record.is_removed:
-            if record.source in sources:
-                part.append(record)
-                size += len(encode_to_bytes(record, 0))
-                if size >= UNBOUND_BYTES_MAX:
-                    return part
-            sources.add(record.source)
+            size += len(encode_to_bytes(record, 0))
+            if bindings and size > UNBOUND_BYTES_MAX:
+                exchanges = yield from _exchanges_bound_only_by(image, records, bindings)
+                return [*bindings.values(), *exchanges]
+            bindings[record.key] = record
         yield
     return []
+
+
+def _exchanges_bound_only_by(
+    image: MetadataImage, records: Iterable[Record], bindings: Collection[BindingKey]
+) -> Steps[list[Record]]:
+    """Return the exchanges among the records that have no other bindings than these."""
+    found: list[Record] = []
+    for record in records:
+        if isinstance(record, AmqpExchangeRecord):
+            ends = (
+                bindings_at(image.amqp_binding_index, end, record.key) for end in (FROM_EXCHANGE, TO_EXCHANGE)
+            )
+            if all(one.key in bindings for end in ends for one in end):
+                found.append(record)
+        yield
+    return found

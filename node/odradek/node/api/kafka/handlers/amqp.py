@@ -56,7 +56,7 @@ async def change(
         except ItemError as refusal:
             response.error_code, response.error_message = refusal.error, refusal.message
             return ControllerResult([], True)
-        part = yield from amqp_topology.bindings_to_remove_first(records)
+        part = yield from amqp_topology.first_part(image, records)
         return ControllerResult(part or records, not part)
 
     response = ChangeTopologyResponse()
