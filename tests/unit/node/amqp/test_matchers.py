@@ -5,15 +5,11 @@ import sys
 from random import Random
 
 import pytest
-from tests.support.in_process.image_world import ImageWorld
+from tests.support.in_process.amqp_world import AmqpWorld, binding, exchange, queue
 
-from odradek.common.slices import finish
 from odradek.node.amqp.routing import ExchangeRouter
-from odradek.node.controller.queues import amqp_topology
 from odradek.node.metadata import persistent_map
-from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, DeclaredQueueRecord
-from odradek.node.metadata.records import TopicRecord
-from odradek.proto.amqp.tables import array_field, field_of, read_table, table_field, value_of, write_table
+from odradek.proto.amqp.tables import array_field, field_of, read_table, table_field, value_of
 
 HASH = "x-consistent-hash"
 KINDS = ["direct", "fanout", "headers", "topic", HASH]
@@ -26,37 +22,6 @@ VALUES = [
     table_field({"a": field_of(1), "b": field_of(2)}),
     table_field({"b": field_of(2), "a": field_of(1)}),
 ]
-
-
-def exchange(name, kind, *, is_delayed=False):
-    arguments = write_table({"x-delayed-type": field_of(kind)} if is_delayed else {})
-    kind = "x-delayed-message" if is_delayed else kind
-    return AmqpExchangeRecord(key=f"amqp.{name}", vhost="/", name=name, kind=kind, arguments=arguments)
-
-
-def queue(name):
-    return DeclaredQueueRecord(key=f"amqp.{name}", name=name, target_topic="t")
-
-
-def binding(source, destination, key="", table=None, **flags):
-    row = AmqpBindingRecord(source=f"amqp.{source}", destination=f"amqp.{destination}", **flags)
-    row.routing_key, row.arguments = key, write_table(table or {})
-    return row
-
-
-class World(ImageWorld):
-    def __init__(self, rows):
-        self.router = ExchangeRouter()
-        super().__init__()
-        self.commit([TopicRecord(name="t", topic_id=bytes([1]) * 16), *rows])
-
-    def commit(self, records):
-        before = self.image
-        super().commit(records)
-        self.router.forget_unbound(before, self.image)
-
-    def removals(self, row):
-        return finish(amqp_topology.removals(self.image, [row]))
 
 
 def reached(router, image, name, keys, headers):
@@ -106,7 +71,7 @@ def test_a_router_that_follows_changes_routes_like_a_new_one(seed, has_large_map
     if has_large_maps:
         monkeypatch.setattr(persistent_map, "_LEAF_ENTRIES_MAX", 3)
     random, queues = Random(seed), ["q", "r", "s", "u"]
-    world = World([*(exchange(kind, kind) for kind in KINDS), *map(queue, queues)])
+    world = AmqpWorld([*(exchange(kind, kind) for kind in KINDS), *map(queue, queues)])
     images, reached_count = [], 0
     for _ in range(400):
         world.commit(random_change(random, world, KINDS, queues))
@@ -137,7 +102,7 @@ def test_a_headers_exchange_agrees_with_the_definition():
     random = Random(1)
     tables = {f"q{number}": random_arguments(random) for number in range(150)}
     bindings = [binding("e", name, table=table) for name, table in tables.items()]
-    world = World([exchange("e", "headers"), *map(queue, tables), *bindings])
+    world = AmqpWorld([exchange("e", "headers"), *map(queue, tables), *bindings])
     for _ in range(100):
         headers = random_headers(random)
         expected = {f"amqp.{name}" for name, table in tables.items() if matches_headers(table, headers)}
@@ -153,7 +118,7 @@ def test_an_owners_way_counts_first_and_then_one_without_a_delay(order, end, sub
     exchanges = [exchange(name, "fanout", is_delayed=name == "b") for name in ("e", "a", "b", "inner")]
     ways = [binding("e", name, is_to_exchange=True, is_of_subscriber=name in subscribed) for name in order]
     ends = [binding(name, end, is_to_exchange=end == "inner") for name in order]
-    world = World([*exchanges, queue("q"), binding("inner", "q"), *ways, *ends])
+    world = AmqpWorld([*exchanges, queue("q"), binding("inner", "q"), *ways, *ends])
     found = reached(world.router, world.image, "e", [""], {})["amqp.q"]
     assert (found.is_delayed, found.is_optional) == (is_delayed, subscribed == "ab")
 
@@ -161,13 +126,13 @@ def test_an_owners_way_counts_first_and_then_one_without_a_delay(order, end, sub
 @pytest.mark.parametrize("order", [1, -1])
 def test_of_two_bindings_with_one_weight_a_hashing_exchange_follows_the_owners(order):
     rows = [binding("e", "q", "1"), binding("e", "q", "1", {"a": field_of(1)}, is_of_subscriber=True)]
-    world = World([exchange("e", HASH), queue("q"), *rows[::order]])
+    world = AmqpWorld([exchange("e", HASH), queue("q"), *rows[::order]])
     assert not reached(world.router, world.image, "e", [""], {})["amqp.q"].is_optional
 
 
 def test_nothing_is_kept_of_removed_bindings():
     rows = [binding("e", "q", key) for key in ("a", "a.b.c", "d.#")]
-    world = World([exchange("e", "topic"), queue("q"), *rows])
+    world = AmqpWorld([exchange("e", "topic"), queue("q"), *rows])
     for row in rows[1:]:
         assert reached(world.router, world.image, "e", ["a"], {})
         world.commit(world.removals(row))
@@ -210,7 +175,7 @@ def calls_of_changes(kind, count, ends):
         queue("gone"),
         *(queue(f"q{one}") for one in users),
     ]
-    world = World([*rows, binding("inner", "q1"), binding("e", "gone", "2"), *map(of_user, users)])
+    world = AmqpWorld([*rows, binding("inner", "q1"), binding("e", "gone", "2"), *map(of_user, users)])
 
     def publish():
         first = of_user(1)

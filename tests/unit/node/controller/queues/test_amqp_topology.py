@@ -3,7 +3,7 @@
 from itertools import pairwise
 
 import pytest
-from tests.unit.node.amqp.test_matchers import World, binding, exchange, queue
+from tests.support.in_process.amqp_world import AmqpWorld, binding, exchange, queue
 
 from odradek.common.slices import finish
 from odradek.node.controller.queues import amqp_topology
@@ -28,7 +28,7 @@ def world_with(bindings, is_auto_delete):
     exchanges = [exchange(name, "direct") for name in sorted({one.source[5:] for one in bindings})]
     for one in exchanges:
         one.is_auto_delete = is_auto_delete
-    return World([*exchanges, queue("q"), *bindings])
+    return AmqpWorld([*exchanges, queue("q"), *bindings])
 
 
 def tables_of(image):
