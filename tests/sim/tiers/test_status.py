@@ -89,6 +89,27 @@ def test_the_hanging_upload_of_one_partition_shows_while_others_go_on():
         assert not stage.about_tiers()
 
 
+def test_a_full_disk_is_traced_to_the_store_at_once():
+    with filled() as stage:
+        stage.bucket.is_away = True
+        stage.fill("t", 10)
+        stage.wait(10)
+        assert not [one for one in stage.about_tiers() if one.check == "tiers"]
+        stage.node.disk.capacity = stage.node.disk.used_bytes
+        (finding,) = (one for one in stage.about_tiers() if one.check == "tiers")
+        assert "An upload has failed: the bucket is away." in finding.problem
+
+
+def test_a_refusal_shows_while_the_bucket_still_repeats_its_request():
+    with filled() as stage:
+        stage.bucket.hanging = ""
+        stage.fill("t", 10)
+        stage.bucket.waiting_reason = "SlowDown"
+        assert not stage.tiers().upload_error
+        stage.bucket.refuses_reads = True
+        assert stage.tiers().upload_error == "SlowDown"
+
+
 @pytest.mark.ci
 def test_neither_a_restart_nor_a_new_leader_hides_a_long_wait():
     with filled(brokers=2, replicas=(1, 2)) as stage:

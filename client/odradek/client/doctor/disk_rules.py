@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from odradek.client.doctor.facts import DoctorFinding, Facts
 from odradek.client.text.quantities import format_size
 from odradek.common.addresses import is_loopback
+
+if TYPE_CHECKING:
+    from odradek.client.descriptions import LogDir
 
 SLOW_FSYNC_MS: Final = 20.0
 VERY_SLOW_FSYNC_MS: Final = 100.0
@@ -72,6 +75,10 @@ def temporary_directories(facts: Facts) -> Iterator[DoctorFinding]:
             )  # fmt: skip
 
 
+def has_little_space(log_dir: LogDir) -> bool:
+    return log_dir.total_bytes > 0 and log_dir.usable_bytes < LITTLE_SPACE * log_dir.total_bytes
+
+
 def filling_disks(facts: Facts) -> Iterator[DoctorFinding]:
     advice = (
         "Lower retention.ms or retention.bytes of large topics (`odradek cluster logdirs`), move partitions away, or"
@@ -79,10 +86,10 @@ def filling_disks(facts: Facts) -> Iterator[DoctorFinding]:
     )
     if facts.tiers:
         advice += (
-            " For a topic with tiered storage, lower local.retention.ms or local.retention.bytes instead."
+            " Tiered topics leave the disk by themselves while their uploads work, so check those first."
         )
     for node_id, log_dir in facts.log_dirs:
-        if log_dir.total_bytes > 0 and log_dir.usable_bytes < LITTLE_SPACE * log_dir.total_bytes:
+        if has_little_space(log_dir):
             yield DoctorFinding(
                 "critical" if log_dir.usable_bytes < NO_SPACE * log_dir.total_bytes else "warning",
                 "disk", f"node {node_id} {log_dir.path}",

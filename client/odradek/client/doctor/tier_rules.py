@@ -6,6 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from odradek.client.doctor.disk_rules import has_little_space
 from odradek.client.doctor.facts import DoctorFinding, Facts, command_for
 from odradek.client.text.quantities import format_duration_ms, format_size
 from odradek.client.text.wording import counted, few, printable
@@ -14,6 +15,8 @@ from odradek.proto import unreadable
 
 #: The age of a closed segment from which its wait for the upload is reported.
 LONG_WAIT_MS: Final = 15 * 60_000
+#: The same while a disk is nearly full. The uploads are then the likely cause, and there is no time to wait.
+_URGENT_WAIT_MS: Final = 10_000
 _RANGES_MAX: Final = 3
 _MANY_OBJECTS: Final = 10_000
 _SMALL_OBJECT_BYTES: Final = 512 * 1024
@@ -42,11 +45,12 @@ def tier_findings(facts: Facts) -> Iterator[DoctorFinding | None]:
     waiting: dict[tuple[str, str], list[PartitionTiers]] = defaultdict(list)
     kept_whole: dict[str, None] = {}
     small_objects: Counter[str] = Counter()
+    wait_ms_max = _URGENT_WAIT_MS if _lacks_room(facts) else LONG_WAIT_MS
     for one in facts.tiers:
         yield None
         if one.unreadable:
             yield _unreadable(one)
-        if (one.waiting_ms or 0) > LONG_WAIT_MS:
+        if (one.waiting_ms or 0) > wait_ms_max:
             waiting[_cause_and_advice(one, names)].append(one)
         if one.frees_no_disk:
             kept_whole[one.topic] = None
@@ -60,6 +64,12 @@ def tier_findings(facts: Facts) -> Iterator[DoctorFinding | None]:
         if count >= _MANY_OBJECTS:
             yield _many_small_objects(topic, count)
     yield from _store_errors(facts)
+
+
+def _lacks_room(facts: Facts) -> bool:
+    """Whether a disk is nearly full. It may be a follower's, which is freed only by its leaders' uploads."""
+    refuses_writes = any(node.unwritable for node in facts.storage)
+    return refuses_writes or any(has_little_space(log_dir) for _, log_dir in facts.log_dirs)
 
 
 def describe_unreadable(lost: UnreadableRange) -> str:
@@ -146,7 +156,10 @@ def _many_small_objects(topic: str, count: int) -> DoctorFinding:
         f"Topic {topic} has {count:,} small objects in the store. Each takes memory on every node, and costs"
         " its readers two requests."
     )
-    advice = "Raise the topic's segment.ms or segment.bytes, since each segment becomes an object."
+    advice = (
+        "Raise the topic's local retention, segment.ms or segment.bytes. Each of them closes segments, and each"
+        " segment becomes an object."
+    )
     return DoctorFinding("note", "tiers", topic, problem, advice)
 
 
@@ -158,7 +171,7 @@ def _store_errors(facts: Facts) -> Iterator[DoctorFinding]:
                 f"Node {node.node_id} cannot read from the store: {printable(node.read_error).rstrip('.')}.",
                 "Check the node's keys, its endpoint or mount, and its network to the store. Meanwhile it reads through"
                 " other nodes. If they cannot reach the store either, consumers of old records wait."
-                f" See {_MANUAL}#while-the-store-is-away.",
+                f" See {_MANUAL}#while-the-store-is-away, or #if-a-node-has-the-wrong-store for a missing mark.",
                 "OdradekStoreReadsFail",
             )  # fmt: skip
         if node.deletion_error:

@@ -559,7 +559,8 @@ def _store_url(text: str) -> str:
     if is_folder:
         return os.path.abspath(os.path.expanduser(text))
     if not text.lower().startswith("s3://"):
-        raise ConfigError(f"{refused}, but is {text}: AWS_ENDPOINT_URL_S3 names another server than Amazon's")
+        advice = "give a folder as a plain path, and another server than Amazon's in AWS_ENDPOINT_URL_S3"
+        raise ConfigError(f"{refused}, but is {text}: {advice}")
     return text.rstrip("/")
 
 

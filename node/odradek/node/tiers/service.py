@@ -108,17 +108,15 @@ class TierService:
                 if isinstance(partition, ErrorCode) or not self._replicas.leads_tiered(partition):
                     continue
                 tier = self._replicas.tier_of(partition)
-                waiting = self.uploads.waiting.get(partition)
-                status = yield from leader_status(partition, tier, waiting, self._ports.wall_ms())
+                status = yield from leader_status(partition, tier, self.uploads, self._ports.wall_ms())
                 response.partitions.append(status)
         return response
 
     def filling_refusal(self, partition: LocalPartition) -> AppendResult | None:
         """Return why a tiered partition that is being restored takes no batches now, or None."""
-        waiting = self.uploads.waiting.get(partition)
-        if waiting is None:
+        if partition not in self.uploads.waiting:
             return None
-        problem = waiting.problem or self.uploads.store_problem
+        problem = self.uploads.problem_of(partition)
         return filling_refusal(partition, self._replicas.tier_of(partition), problem)
 
     def trim_then(self, partition: LocalPartition, offset: int, on_end: Callable[[ErrorCode], None]) -> None:

@@ -9,7 +9,7 @@ from odradek.common.slices import Steps
 from odradek.node.metadata.tiers import TierImage
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.tiers.copying import upload_start, waiting_segment
-from odradek.node.tiers.uploads import WaitingUpload
+from odradek.node.tiers.uploads import Uploads
 from odradek.proto.kafka.messages.tiers import LeaderTiers, UnreadableOffsets
 from odradek.storage.disk.port import DiskError
 from odradek.storage.partition.partition_log import PartitionLog
@@ -19,7 +19,7 @@ _OBJECTS_PER_STEP: Final = 256
 
 
 def leader_status(
-    partition: LocalPartition, tier: TierImage, waiting: WaitingUpload | None, now_ms: int
+    partition: LocalPartition, tier: TierImage, uploads: Uploads, now_ms: int
 ) -> Steps[LeaderTiers]:
     log = partition.log
     local_start = log.log_start_offset
@@ -36,10 +36,10 @@ def leader_status(
         start = upload_start(partition, tier)
         status.waiting_bytes = sum(one.size for one in segments[:-1] if one.next_offset > start)
         since_ms = _last_write_ms(log, oldest)
-        if waiting is not None:
+        if (waiting := uploads.waiting.get(partition)) is not None:
             # Retention deletes the oldest segments during an outage too, and that must not hide its length.
             since_ms = min(since_ms, waiting.since_ms)
-            status.upload_error = waiting.problem
+            status.upload_error = uploads.problem_of(partition)
         status.waiting_ms = max(0, now_ms - since_ms)
         if undecided := log.producers.state.open_transactions(oldest.next_offset):
             status.transaction_producer_id, status.transaction_offset = undecided[0]

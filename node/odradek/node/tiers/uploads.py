@@ -63,8 +63,8 @@ class Uploads:
         self._object_bytes_max = min(TIERED_BYTES_MAX, ports.memory.limit_bytes // _MEMORY_SHARE // _WORKERS)
         self.waiting: dict[LocalPartition, WaitingUpload] = {}
         """Each of these is in the queue, with a worker, or in a pause."""
-        self.store_problem = ""
-        """Why the latest write has failed, if it has. Partitions in the queue may have yet to find that out."""
+        self._store_problem = ""
+        """Why the latest write has failed, if it has."""
         self._queue: asyncio.Queue[LocalPartition] = asyncio.Queue()
         self._urgent_in_queue: set[LocalPartition] = set()
         """The urgent partitions in the queue. They suspend pacing, or each would get one object in a slow round."""
@@ -84,6 +84,17 @@ class Uploads:
             now_ms = self._ports.wall_ms()
             self.waiting[partition] = WaitingUpload(began_ms=now_ms, since_ms=now_ms)
             self._enqueue(partition)
+
+    def problem_of(self, partition: LocalPartition) -> str:
+        """Return why a partition's uploads wait, or empty if nothing has failed.
+
+        A bucket repeats each request for a minute, so in an outage most partitions have yet to get their turn."""
+        waiting = self.waiting.get(partition)
+        if waiting is None:
+            return ""
+        store = self._ports.store
+        refusal = store.waiting_reason if store.refuses_reads else ""  # each upload first reads the mark
+        return waiting.problem or self._store_problem or refusal
 
     def _enqueue(self, partition: LocalPartition) -> None:
         if self._next_segment(partition) is not None and self._needs_full_speed(partition):
@@ -191,9 +202,9 @@ class Uploads:
             async with asyncio.timeout(_FOLDER_TIMEOUT_S if is_folder else None):
                 await self._ports.store.write(name, data)
         except OSError as error:
-            self.store_problem = _describe(error)
+            self._store_problem = _describe(error)
             raise
-        self.store_problem = ""
+        self._store_problem = ""
 
     async def _begin(self, partition: LocalPartition, leader_epoch: int, copy: Copy) -> RemoteObject:
         """Return the begun object for a copy. A retry keeps that of the earlier attempt, so an outage adds no rows."""
