@@ -89,13 +89,22 @@ def test_the_hanging_upload_of_one_partition_shows_while_others_go_on():
         assert not stage.about_tiers()
 
 
-def test_a_full_disk_is_traced_to_the_store_at_once():
+def test_a_full_disk_is_traced_to_the_uploads_at_once():
+    with filled() as stage:
+        stage.bucket.hanging = ""
+        stage.fill("t", 10)
+        stage.wait(10)
+        assert not stage.about_tiers()
+        stage.node.disk.capacity = stage.node.disk.used_bytes
+        (finding,) = stage.about_tiers()
+        assert "wait for their upload" in finding.problem
+
+
+def test_uploads_that_keep_failing_are_reported_within_seconds():
     with filled() as stage:
         stage.bucket.is_away = True
         stage.fill("t", 10)
         stage.wait(10)
-        assert not [one for one in stage.about_tiers() if one.check == "tiers"]
-        stage.node.disk.capacity = stage.node.disk.used_bytes
         (finding,) = (one for one in stage.about_tiers() if one.check == "tiers")
         assert "An upload has failed: the bucket is away." in finding.problem
 
@@ -132,7 +141,7 @@ def test_a_node_that_starts_without_its_store_is_reported_until_it_can_read():
         stage.bucket.is_away = True
         stage.restart()
         stage.wait(40)
-        (finding,) = stage.about_tiers()
+        (finding,) = (one for one in stage.about_tiers() if one.check == "store")
         assert "cannot read from the store: the bucket is away" in finding.problem
         stage.bucket.is_away = False
         stage.wait(40)

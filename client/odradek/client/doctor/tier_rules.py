@@ -15,7 +15,7 @@ from odradek.proto import unreadable
 
 #: The age of a closed segment from which its wait for the upload is reported.
 LONG_WAIT_MS: Final = 15 * 60_000
-#: The same while a disk is nearly full. The uploads are then the likely cause, and there is no time to wait.
+#: The same after a failed upload, and while a disk is nearly full, for which the uploads are the likely cause.
 _URGENT_WAIT_MS: Final = 10_000
 _RANGES_MAX: Final = 3
 _MANY_OBJECTS: Final = 10_000
@@ -45,11 +45,12 @@ def tier_findings(facts: Facts) -> Iterator[DoctorFinding | None]:
     waiting: dict[tuple[str, str], list[PartitionTiers]] = defaultdict(list)
     kept_whole: dict[str, None] = {}
     small_objects: Counter[str] = Counter()
-    wait_ms_max = _URGENT_WAIT_MS if _lacks_room(facts) else LONG_WAIT_MS
+    lacks_room = _lacks_room(facts)
     for one in facts.tiers:
         yield None
         if one.unreadable:
             yield _unreadable(one)
+        wait_ms_max = _URGENT_WAIT_MS if lacks_room or one.upload_error else LONG_WAIT_MS
         if (one.waiting_ms or 0) > wait_ms_max:
             waiting[_cause_and_advice(one, names)].append(one)
         if one.frees_no_disk:
