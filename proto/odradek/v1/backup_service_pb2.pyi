@@ -105,18 +105,22 @@ class TopicSnapshot(_message.Message):
     def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., partitions: _Optional[_Iterable[_Union[PartitionSnapshot, _Mapping]]] = ...) -> None: ...
 
 class PartitionSnapshot(_message.Message):
-    __slots__ = ("log_start_offset", "high_watermark", "leader_epoch", "leader_run_id", "compaction_id")
+    __slots__ = ("log_start_offset", "high_watermark", "leader_epoch", "leader_run_id", "compaction_id", "stored_end_offset", "last_object_id")
     LOG_START_OFFSET_FIELD_NUMBER: _ClassVar[int]
     HIGH_WATERMARK_FIELD_NUMBER: _ClassVar[int]
     LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
     LEADER_RUN_ID_FIELD_NUMBER: _ClassVar[int]
     COMPACTION_ID_FIELD_NUMBER: _ClassVar[int]
+    STORED_END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LAST_OBJECT_ID_FIELD_NUMBER: _ClassVar[int]
     log_start_offset: int
     high_watermark: int
     leader_epoch: int
     leader_run_id: int
     compaction_id: int
-    def __init__(self, log_start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., leader_run_id: _Optional[int] = ..., compaction_id: _Optional[int] = ...) -> None: ...
+    stored_end_offset: int
+    last_object_id: int
+    def __init__(self, log_start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., leader_run_id: _Optional[int] = ..., compaction_id: _Optional[int] = ..., stored_end_offset: _Optional[int] = ..., last_object_id: _Optional[int] = ...) -> None: ...
 
 class ResourceSettings(_message.Message):
     __slots__ = ("resource_type", "name", "values")

@@ -9,6 +9,8 @@ from collections.abc import Callable
 class NoLocation:
     """An object store that has lost all records, and takes no files. So what is not staged counts as damaged."""
 
+    refuses_reads = False
+
     def read(self, name: str) -> bytes:
         raise FileNotFoundError(errno.ENOENT, "the location is not used", name)
 

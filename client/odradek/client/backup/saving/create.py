@@ -12,6 +12,7 @@ snapshot lacks, so only the last pass skips those.
 Offsets, leader epochs and even single batches repeat after a node went back to a copy of its folders. So a partition
 inherits the last backup's chunks only if it was not compacted since, and its leader has their last batch, or their last
 `_COMPARED_BYTES` if it is another process. Otherwise it is read again, and unchanged records give the same chunks.
+A partition whose last object in tiered storage is still the same needs no such comparison.
 """
 
 from __future__ import annotations
@@ -512,7 +513,10 @@ class _Copier:
 
     async def _is_continued(self, copy: _Copy, on_unread: OnUnread | None) -> bool:
         """Whether the leader's log has the end of the inherited chunks."""
-        if copy.log.leader_run_id == copy.saved_log.leader_run_id:
+        saved = copy.saved_log
+        if copy.end_offset <= saved.stored_end_offset and copy.log.last_object_id == saved.last_object_id:
+            return True  # an object never changes, and each backup would pay for its download
+        if copy.log.leader_run_id == saved.leader_run_id:
             return await self._has_last_batch(copy.chunks[-1], on_unread)
         compared = 0
         for chunk in reversed(self._settled.unfolded(copy.chunks)):

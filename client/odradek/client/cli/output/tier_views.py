@@ -19,7 +19,9 @@ def tier_table(partitions: Sequence[PartitionTiers]) -> Table:
     if len(local_sizes) == len(partitions):
         title += f", {format_size(sum(local_sizes))} on the leaders' disks"
     if partitions[0].frees_no_disk:
-        title += "\nno local retention is below the total one, so uploads free no disk space until it runs short"
+        title += (
+            "\nno local retention is below the total one, so uploads free no disk space until it runs short"
+        )
     rows = [_row(one) for one in partitions]
     has_problems = any(row["problem"] for row in rows)
     return Table(rows, (*_COLUMNS, "problem") if has_problems else _COLUMNS, title)

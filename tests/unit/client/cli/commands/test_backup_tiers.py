@@ -22,6 +22,7 @@ from odradek.client.filling import calls, partition
 from odradek.common.object_store.store import ArchivedFileError
 from odradek.node.gateway.consume import stalls
 from odradek.node.tiers.filling import WAITING_SEGMENTS_MAX
+from odradek.storage.segment import sizing
 
 pytestmark = pytest.mark.ci
 RECORDS_PER_SEGMENT = 2
@@ -337,3 +338,16 @@ def test_a_standby_is_promoted_while_its_store_is_away(sites, stores):
     sites.promote()
     stores.is_away = False
     sites.assert_same(sites.standby)
+
+
+def test_a_quiet_partition_is_compared_without_the_store(sites, stores, monkeypatch):
+    monkeypatch.setattr(sizing, "_SMALL_OBJECT_OPEN_MS_MIN", 0)
+    monkeypatch.setattr(unreadable_topics, "AWAY_S", 0.2)
+    sites.source = sites.node({"log.retention.check.interval.ms": 100}, data=sites.folder / "quiet")
+    sites.source.create_topic("events", 1, TIERED)
+    sites.write(4)
+    wait_until(lambda: local_start(sites.source, "events") == 4, 30, "an empty local log")
+    sites.save()
+    sites.source.restart()
+    stores.is_away = True
+    assert sites.added_bytes() == 0

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable
+from hashlib import sha256
 from operator import attrgetter
 from typing import Final
 
@@ -22,6 +23,7 @@ from odradek.node.config.noticed import noticed_values
 from odradek.node.gateway.admin.backup_snapshot import SnapshotParts, read_parts
 from odradek.node.metadata.image import MIGRATION_NOTES, MetadataImage, ResourceType
 from odradek.node.metadata.inherited_retention import chosen_configs
+from odradek.node.metadata.tiers import NO_TIER
 from odradek.node.queues.state.progress import progress_of
 from odradek.node.security.authentication.scram import MECHANISMS
 from odradek.proto.kafka.codec import encode_to_bytes
@@ -92,13 +94,16 @@ def _add_topics(snapshot: pb.ClusterSnapshot, parts: SnapshotParts) -> Steps[Non
         for index in indexes:
             start = parts.starts.get((name, index)) if topic.topic_id in parts.before.topics_by_id else None
             end = parts.ends[name, index]
-            added.partitions.add(
+            partition = added.partitions.add(
                 log_start_offset=max(0, min(start.offset, end.offset)) if start else 0,
                 high_watermark=end.offset,
                 leader_epoch=end.leader_epoch,
                 leader_run_id=end.leader_run_id,
                 compaction_id=end.compaction_id,
             )
+            if stored := image.tiers.get((topic.topic_id, index), NO_TIER).stored:
+                partition.stored_end_offset = stored.last.end_offset
+                partition.last_object_id = int.from_bytes(sha256(stored.last.pack()).digest()[:8])
             yield
         yield
 
