@@ -25,6 +25,8 @@ RETRY_S: Final = 60.0
 """For how long after its first failure a call is repeated."""
 SILENCE_S: Final = 30.0
 """After so long without a byte of its response, a request has failed. After two such failures it gets longer."""
+_FIRST_READ: Final = 1 / 2
+"""That makes 15 s, so that one lost response does not end a command that waits 30 s for records."""
 _LONGER: Final = 5 / 3
 """That makes 50 s, so that each silent request is repeated within a minute."""
 PAUSES_S: Final = (0.2, 1.0, 2.0, 5.0)
@@ -47,6 +49,8 @@ class S3Call:
 
     @property
     def silence_s(self) -> float:
+        if self.verb == "read" and not self.timeouts:
+            return _FIRST_READ * SILENCE_S
         return SILENCE_S if self.timeouts < 2 else self.longest_silence_s
 
     @property

@@ -60,6 +60,12 @@ def test_a_read_that_is_refused_is_told_from_a_slow_one(s3, monkeypatch, fault, 
     assert (seen[:2], store.refuses_reads) == ([False, is_refusal], False)
 
 
+def test_a_silent_read_is_repeated_before_a_command_gives_up_and_then_gets_more_time():
+    waits_s = [s3_retries.S3Call("read", lambda: None, timeouts=count).silence_s for count in range(4)]
+    assert waits_s == [15, 30, 50, 50]
+    assert s3_retries.S3Call("write", lambda: None).silence_s == 30
+
+
 def test_closing_ends_a_request_that_hangs(s3):
     store, ended = open_store(LOCATION), threading.Event()
     s3.fault = lambda _: store.close() or ended.wait(30)
