@@ -344,7 +344,7 @@ def test_a_quiet_partition_is_compared_without_the_store(sites, stores, monkeypa
     monkeypatch.setattr(sizing, "_SMALL_OBJECT_OPEN_MS_MIN", 0)
     monkeypatch.setattr(unreadable_topics, "AWAY_S", 0.2)
     sites.source = sites.node({"log.retention.check.interval.ms": 100}, data=sites.folder / "quiet")
-    sites.source.create_topic("events", 1, TIERED)
+    sites.source.create_topic("events", 1, TIERED | {"local.retention.bytes": "0"})
     sites.write(4)
     wait_until(lambda: local_start(sites.source, "events") == 4, 30, "an empty local log")
     sites.save()
