@@ -119,3 +119,15 @@ def test_a_follower_with_a_small_disk_stays_in_sync():
         stage.create("t", A_DAY | {"min.insync.replicas": 2}, replicas=(1, 2))
         write_slowly(stage, "t", 100)
         assert stage.read_from("t", 0) == list(range(100))
+
+
+def test_records_before_an_open_transaction_leave_a_short_disk(stage):
+    """The same frees followers that are too full to copy the end of their leader's segment."""
+    stage.create("t", A_DAY | {"segment.bytes": 1 << 30})
+    stage.write("t", VALUE, times=20)
+    producer = stage.new_producer("writer")
+    stage.write("t", VALUE, txn="writer", attributes=TRANSACTIONAL, base_sequence=0, **producer)
+    write_slowly(stage, "t", 12)
+    stage.wait(5)
+    assert stage.offset("t", EARLIEST_LOCAL) == 20
+    assert stage.read_from("t", 0) == list(range(33))

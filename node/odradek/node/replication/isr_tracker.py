@@ -75,7 +75,9 @@ class IsrTracker:
 
     def on_brokers_changed(self, broker_ids: Collection[int]) -> None:
         """After a broker's registration or fencing has changed, recheck ISR expansion and waiting DeleteRecords."""
-        if any(broker_id != self._replicas.node_id for broker_id in broker_ids):
+        own = self._image().brokers.get(self._replicas.node_id)
+        admits_full_followers = own is not None and bool(own.unwritable)
+        if admits_full_followers or any(broker_id != self._replicas.node_id for broker_id in broker_ids):
             self._visit(list(self._replicas.opened().values()), self._check_followers)
 
     def _check_followers(self, partition: LocalPartition) -> None:

@@ -71,17 +71,19 @@ def copy_segment(
     buffer: bytearray,
     pause_after: Callable[[int], Wait | None],
 ) -> Steps[Copy]:
-    """Copy a segment from `start` on into `buffer`, up to about `bytes_max`. Raises SegmentCopyError or DiskError.
+    """Copy a segment's stable records from `start` on into `buffer`, up to about `bytes_max`.
 
     `pause_after` gets the size of each block, and may return a pause. The caller closes the generator if the replica
-    stops leading, or the log's start passes `start`."""
+    stops leading, or the log's start passes `start`. Raises SegmentCopyError or DiskError."""
     assert log.local is not None, f"{log.name} has a segment, but is not loaded"
     summary = log.local.summary(segment)
     writer = ObjectWriter(buffer)
+    end = min(summary.end_offset, log.offsets.last_stable)
+    assert start < end, f"{log.name} has no stable records from offset {start} on"
     offset = start
     last_epoch = -1
-    while offset < summary.end_offset and writer.size < bytes_max:
-        batches = yield from _read(log, offset, summary.end_offset)
+    while offset < end and writer.size < bytes_max:
+        batches = yield from _read(log, offset, end)
         checked = yield from _check(log, batches, offset)
         while (aborted := log.producers.aborted(offset, checked.end_offset)) is None:
             yield from log.producers.rebuild_index()

@@ -36,6 +36,8 @@ _MEMORY_SHARE: Final = 4
 _FOLDER_TIMEOUT_S: Final = 1200.0
 """It is long, as a write that is given up keeps its thread and its memory, and a network file system repeats its own
 requests. A bucket repeats and ends its uploads by itself."""
+_UNSTABLE_MS_MAX: Final = 2000
+"""On a disk that is short of room, a segment waits for so long to become stable as a whole."""
 _FIRST_PAUSE_S: Final = 0.05
 _PAUSE_S_MAX: Final = 10.0
 
@@ -134,7 +136,7 @@ class Uploads:
         segment = self._next_segment(partition)
         if segment is None:
             del self.waiting[partition]
-        elif partition.last_stable_offset < segment.next_offset:
+        elif partition.last_stable_offset < segment.next_offset and not self._cannot_wait(partition):
             self.waiting[partition].problem = ""
             self._try_later(partition)
         else:
@@ -142,6 +144,15 @@ class Uploads:
                 began_ms = self.waiting[partition].began_ms
                 self.waiting[partition] = WaitingUpload(began_ms=began_ms, since_ms=self._ports.wall_ms())
             self._enqueue(partition)
+
+    def _cannot_wait(self, partition: LocalPartition) -> bool:
+        """Whether the stable part of a segment is uploaded without its rest, because a disk needs the room.
+
+        The rest may never become stable otherwise: followers with full disks cannot copy it, or a transaction's end."""
+        start = upload_start(partition, self._replicas.tier_of(partition))
+        waited_ms = self._ports.wall_ms() - self.waiting[partition].since_ms
+        is_unwanted = start < min(partition.unwanted_end, partition.last_stable_offset)
+        return is_unwanted and waited_ms >= _UNSTABLE_MS_MAX
 
     def _on_failure(self, partition: LocalPartition, problem: str) -> None:
         self.waiting[partition].problem = problem

@@ -66,6 +66,22 @@ async def test_a_follower_with_a_full_disk_is_not_waited_for(cluster):
     await cluster.until(lambda: set(cluster.partition_image().isr) == {1, 2, 3})
 
 
+async def test_a_full_follower_joins_when_its_leader_becomes_full_too(cluster):
+    """Otherwise the leader's last records could never be committed, and so never leave the disk."""
+    directories = [bytes([node_id]) * 16 for node_id in (1, 2, 3)]
+
+    def fill(node_id):
+        full = replace(cluster.image.brokers[node_id], unwritable=(directories[node_id - 1],))
+        cluster.agree(brokers={**cluster.image.brokers, node_id: full})
+
+    fill(3)
+    cluster.change(isr=(1, 2), directories=tuple(directories))
+    await cluster.settle()
+    fill(1)
+    await cluster.settle()
+    assert set(cluster.partition_image().isr) == {1, 2, 3}
+
+
 async def test_a_follower_from_before_its_restart_does_not_join(cluster):
     """Its fetches are those of a registration that is over (KIP-903)."""
     cluster.change(isr=(1, 2))
