@@ -408,3 +408,14 @@ def test_a_new_follower_without_records_resets_no_consumer():
         asked = {"fetch_offset": 22, "last_fetched_epoch": 0}
         response = stage.ask("FETCH", 12, to=stage.other, topics=[{"topic": "t", "partitions": [asked]}])
         assert not response.responses[0].partitions[0].error_code
+
+
+def test_a_block_that_exceeds_the_cache_does_not_stay_in_memory(monkeypatch):
+    monkeypatch.setattr(cache, "_BYTES_MAX", 50_000)
+    with TieredStage() as stage:
+        stage.create_tiered("t", {"internal.segment.bytes": 150_000})
+        stage.fill("t", 2, value=bytes(100_000))
+        stage.wait(spare_buffers.KEPT_MS / 1000)
+        assert stage.fetch("t", 0).offsets == [0]
+        stage.wait(2)
+        assert stage.node.broker._node.memory.used_bytes < 50_000

@@ -12,6 +12,7 @@ import logging
 from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Final, NamedTuple
 
 from odradek.common import slices
@@ -247,7 +248,8 @@ class PartCache:
                 self.room.keep_trailer(part, now_ms)
             else:
                 self.room.keep_unread(part, now_ms)
-        for part in self.room.expire(now_ms):
+        # A block that is larger than the cache must not stay, since it counts towards the node's memory limit.
+        for part in chain(self.room.expire(now_ms), self.room.evict()):
             self._forget(part)
         self._claim.hold(self.room.used_bytes)
         if not self._entries:
