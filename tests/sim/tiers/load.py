@@ -283,6 +283,7 @@ class TierLoad:
         room = max(disk.used_bytes for disk in disks) + 200_000
         for disk in disks:
             disk.capacity = disk.used_bytes + room
+        world.run(1.5)  # the nodes learn of their new volumes, as the disks in memory have no reserve
         batch_bytes = min(room // 30, 500_000)
         outage = Trouble(Symptom.FAILING)
         self._bucket.begin(outage)
