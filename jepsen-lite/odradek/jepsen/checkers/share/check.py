@@ -184,14 +184,15 @@ class _SharePartition:
 
     def _steps(self, record: SharedRecord, expiry_ms: int) -> Iterator[Step]:
         fate, around, lock = record.fates[self._group], self._around, 0
-        for fetch, count, _ in fate.deliveries:
+        for fetch, count, is_gap in fate.deliveries:
             step, told = self._step(DELIVER, fetch), fetch.completion.value
             lock = told["lock_ms"] * MS
+            can_expire = bool(expiry_ms) and not is_gap  # compaction removes the expiry with its record
             yield step._replace(
                 number=count,
                 lock=lock,
                 session_end=self._history.session_lasts_until(told["session"]),
-                is_overdue=bool(expiry_ms) and around.lowest_ms(step.begin, step.end) > expiry_ms,
+                is_overdue=can_expire and around.lowest_ms(step.begin, step.end) > expiry_ms,
             )
         for ack, type_ in fate.acks:
             step, asked = self._step(type_, ack), ack.invoke.value
