@@ -24,7 +24,7 @@ def test_a_topic_goes_offline_during_a_backup_and_a_transaction(tmp_path, monkey
         cluster.stop(3)
         producer.commit_transaction(60)
 
-    async def send_to_leader(self, topic, index, request):
+    async def send_to_leader(self, topic, index, request, on_unread=None):
         if (topic, index) != ("scratch", 1):
             return await real(self, topic, index, request)
         await asyncio.to_thread(lose_node)

@@ -93,6 +93,7 @@ class Delta:
     changed_brokers: dict[int, object]
     created_ids: set[bytes]
     deleted_earlier: dict[bytes, str] = field(default_factory=dict)
+    remote_storage_url: str = ""
 
     @property
     def changes_broker_configs(self):

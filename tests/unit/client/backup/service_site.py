@@ -128,7 +128,7 @@ class Cluster:
     async def learn_leaders(self, topics):
         return []
 
-    async def send_to_leader(self, topic, index, request):
+    async def send_to_leader(self, topic, index, request, on_unread=None):
         self.fetch_count += 1
         if topic not in self.topics:
             raise from_reason("UNKNOWN_TOPIC_OR_PARTITION", topic)

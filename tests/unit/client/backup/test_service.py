@@ -277,7 +277,7 @@ def test_no_backup_names_a_pack_whose_write_was_cancelled(site, monkeypatch):
         await asyncio.sleep(1)
         return sha256(data).hexdigest()
 
-    async def send_to_leader(topic, index, request):
+    async def send_to_leader(topic, index, request, on_unread=None):
         if topic == "z":
             await asyncio.sleep(0.5)
             site.cluster.offline = {"z"}

@@ -44,10 +44,10 @@ def test_lost_records_that_the_disks_still_have_can_be_saved():
     assert finding.advice.startswith("Raise the local retention")
 
 
-def test_a_filling_disk_is_freed_by_the_local_retention():
+def test_the_advice_on_a_filling_disk_names_the_uploads():
     log_dirs = ((1, LogDir("/d", 100, 5)),)
-    assert "local.retention.ms" in only_finding(PartitionTiers("t", 0), log_dirs=log_dirs).advice
-    assert "local.retention.ms" not in only_finding(log_dirs=log_dirs).advice
+    assert "while their uploads work" in only_finding(PartitionTiers("t", 0), log_dirs=log_dirs).advice
+    assert "while their uploads work" not in only_finding(log_dirs=log_dirs).advice
 
 
 def test_many_small_objects_get_a_note():

@@ -171,7 +171,7 @@ def test_compaction_that_was_on_only_between_two_backups_counts(site, monkeypatc
 def test_only_the_last_saved_records_are_read_again_also_after_a_restart_or_an_outage(site, monkeypatch):
     real, offsets = Calls.send_to_leader, []
 
-    def send_to_leader(self, topic, index, request):
+    def send_to_leader(self, topic, index, request, on_unread=None):
         offsets.append(request.partitions[0].offset)
         return real(self, topic, index, request)
 
@@ -260,7 +260,7 @@ def test_a_topic_whose_retention_outruns_the_copy_is_left_out(site, monkeypatch)
             admin.delete_records({("fast", 0): -1})
         site.write("a1", topic="fast")
 
-    async def send_to_leader(self, topic, index, request):
+    async def send_to_leader(self, topic, index, request, on_unread=None):
         if topic == "fast":
             await asyncio.to_thread(outrun)
         return await real(self, topic, index, request)

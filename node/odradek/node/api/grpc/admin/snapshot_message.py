@@ -103,7 +103,9 @@ def _add_topics(snapshot: pb.ClusterSnapshot, parts: SnapshotParts) -> Steps[Non
             )
             if stored := image.tiers.get((topic.topic_id, index), NO_TIER).stored:
                 partition.stored_end_offset = stored.last.end_offset
-                partition.last_object_id = int.from_bytes(sha256(stored.last.pack()).digest()[:8])
+                partition.last_object_id = int.from_bytes(
+                    sha256(stored.last.pack()).digest()[:8], signed=True
+                )
             yield
         yield
 
