@@ -59,7 +59,7 @@ def after_publishes(stage, publisher, queue, asker, method, **fields):
         publisher.publish("", queue, b"a")
         stage.wait(0.01)
         publisher.publish("", queue, b"b")
-        stage.wait(0.01)  # or the network may let the other connection's method overtake it
+        stage.wait(0.001)  # or the network may let the other connection's method overtake it
         reply = asker.begin(method, queue=queue, **fields)
         stage.wait(_LAG_S)
     stage.until(reply.done)
