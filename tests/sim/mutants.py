@@ -303,7 +303,7 @@ MUTANTS = [
     Mutant(tiers.tiers_delete_objects_without_the_delay, 10, conditions=_TIERS),
     Mutant(tiers.tiers_give_a_new_replica_no_producers, 40, conditions=_TIERS),
     Mutant(tiers.tiers_let_a_stale_leader_lead, 40, conditions=_TIERS),
-    Mutant(tiers.tiers_write_to_any_store, 20, conditions=_TIERS),
+    Mutant(tiers.tiers_write_to_any_store, 60, conditions=_TIERS),
     Mutant(tiers.tiers_take_a_failed_write_for_stored, 20, conditions=_TIERS),
     Mutant(tiers.tiers_forget_an_abandoned_upload, 30, conditions=_TIERS),
     Mutant(tiers.tiers_keep_the_objects_of_a_deleted_topic, 10, conditions=_TIERS, incident="Pulsar 9962"),
