@@ -116,5 +116,6 @@ def on_minio(folder: Path, settings: Mapping[str, str], scale: float) -> Iterato
         ):
             cluster.start()
             stage = TieredStage(cluster, scale, folder / "minio" / "backups", link)
-            stage.grpc_port, stage.http_port = grpc_port, http_port
+            stage.grpc_port = grpc_port
+            stage.http_port = http_port
             yield {ODRADEK: stage}

@@ -122,7 +122,7 @@ def test_a_follower_with_a_small_disk_stays_in_sync():
 
 
 def test_records_before_an_open_transaction_leave_a_short_disk(stage):
-    """The same frees followers that are too full to copy the end of their leader's segment."""
+    """The stable part of a segment is uploaded alone. That also frees followers that are too full for its rest."""
     stage.create("t", A_DAY | {"segment.bytes": 1 << 30})
     stage.write("t", VALUE, times=20)
     producer = stage.new_producer("writer")

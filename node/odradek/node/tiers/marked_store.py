@@ -25,7 +25,7 @@ from odradek.common.object_store.store import ArchivedFileError, StoreUnavailabl
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.tiers.folder_store import TESTED
 from odradek.node.tiers.ports import TierPorts
-from odradek.node.tiers.probe import PROBES, probe_live_brokers
+from odradek.node.tiers.probe import ABSENT, probe_live_brokers
 from odradek.node.tiers.row_changes import RowChangeError, RowChanges
 from odradek.proto.tier_changes import TierChange
 
@@ -102,7 +102,7 @@ class MarkedStore:
         try:
             async with asyncio.timeout(_CHECK_TIMEOUT_S):
                 if not self._ports.image().needs_store():
-                    await self._has(f"{PROBES}absent")  # shows wrong keys and a missing bucket
+                    await self._has(ABSENT)  # shows wrong keys and a missing bucket
                     self.problem = ""
                     return True
                 mark_id = await self._require_mark()

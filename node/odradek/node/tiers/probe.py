@@ -20,6 +20,8 @@ from odradek.proto.kafka.messages.tiers import ProbeStep, ProbeStoreRequest, Pro
 
 PROBES: Final = "probes/"
 """How the names of the small objects begin."""
+ABSENT: Final = f"{PROBES}absent"
+"""No object has this name, so a read of it only shows whether the store answers."""
 _STEP_TIMEOUT_S: Final = 4.0
 _REQUEST_TIMEOUT_S: Final = _STEP_TIMEOUT_S + 2.0
 

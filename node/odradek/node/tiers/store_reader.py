@@ -19,6 +19,7 @@ from odradek.node.metadata.tiers import NO_TIER, TierKey
 from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.node.tiers.ports import TierPorts
+from odradek.node.tiers.probe import ABSENT
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.tiers import ReadObjectRequest, ReadObjectResponse
 
@@ -31,7 +32,6 @@ _BUCKET_TIMEOUT_S: Final = 120.0
 """A bucket repeats a silent request by itself. This leaves time for that, and for a slow link."""
 _FOLDER_TIMEOUT_S: Final = 50.0
 _ONE_BYTE_TIMEOUT_S: Final = 10.0
-_ABSENT: Final = "probes/absent"
 _PROBLEM_MS: Final = 300_000
 """For so long a failed read is remembered, unless another succeeds."""
 
@@ -109,7 +109,7 @@ class StoreReader:
         """Raise OSError unless the store soon answers this broker's request for an object that does not exist."""
         try:
             async with asyncio.timeout(_ONE_BYTE_TIMEOUT_S):
-                await self._ports.store.read_part(_ABSENT, 0, 1)
+                await self._ports.store.read_part(ABSENT, 0, 1)
         except FileNotFoundError:
             pass
         except OSError as error:
