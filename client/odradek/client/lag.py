@@ -2,12 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, fields
-from itertools import groupby
 from typing import TYPE_CHECKING, Any, TypeVar
-
-from odradek.client.descriptions import GroupOffset
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -87,25 +83,3 @@ def _value_of(cls: type[_LagT], message: Message, **given: Any) -> _LagT:
         is_absent = message.DESCRIPTOR.fields_by_name[name].has_presence and not message.HasField(name)
         given[name] = None if is_absent else getattr(message, name)
     return cls(**given)
-
-
-def lag_of_commits(group_id: str, offsets: Sequence[GroupOffset]) -> GroupLag:
-    """Return the lag as far as a node before 0.4.0 tells it: only in partitions with a commit."""
-
-    def total(some: Sequence[GroupOffset]) -> Lag:
-        age_ms = max((one.lag_ms for one in some if one.lag_ms is not None), default=None)
-        return Lag(sum(one.lag or 0 for one in some), 0, sum(one.lag is None for one in some), age_ms, age_ms)
-
-    def of_topic(name: str, grouped: Iterable[GroupOffset]) -> TopicLag:
-        some = list(grouped)
-        partitions = (
-            PartitionLag(
-                one.partition, total([one]), one.offset, None if one.lag is None else one.high_watermark
-            )
-            for one in some
-        )
-        return TopicLag(name, total(some), tuple(partitions))
-
-    return GroupLag(
-        group_id, total(offsets), tuple(of_topic(*one) for one in groupby(offsets, lambda one: one.topic))
-    )

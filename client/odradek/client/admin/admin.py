@@ -22,7 +22,7 @@ from odradek.client.admin.messages import (
     resource_message,
 )
 from odradek.client.admin.offset_lookup import ask_leaders
-from odradek.client.admin.queue_rules import checked_rules, explaining_old_nodes
+from odradek.client.admin.queue_rules import checked_rules
 from odradek.client.aws_descriptions import SnsTopic, sns_topics_of
 from odradek.client.connection.admin_calls import AdminTransport
 from odradek.client.connection.cluster import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS, ClusterConnection
@@ -64,8 +64,8 @@ from odradek.client.descriptions import (
     transaction_of,
     value_of,
 )
-from odradek.client.errors import OdradekError, from_proto
-from odradek.client.lag import GroupLag, group_lag_of, lag_of_commits
+from odradek.client.errors import from_proto
+from odradek.client.lag import GroupLag, group_lag_of
 from odradek.client.policies import AmqpPolicy, policy_message, policy_of
 from odradek.client.queue_descriptions import (
     AmqpExchange,
@@ -266,9 +266,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         failed: list[Error] = []
         async for page in self._pages(request):
             for message in page.groups:
-                # A node of an earlier release ignores the types.
-                if not request.types or (message.type or group_pb.GROUP_TYPE_CLASSIC) in request.types:
-                    yield group_of(message)
+                yield group_of(message)
             failed += page.errors
         if failed:
             raise from_proto(failed[0])
@@ -298,23 +296,15 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         """Yield the consumer lag of the named groups, or of all groups. `topic` limits the result to one topic.
 
         `include_partitions` adds the lag of each partition, and `include_ages` adds the age of the first unread record.
-        Both options need `group_ids`. With nodes older than release 0.4.0, always pass `group_ids`, and omit
-        `topic`."""
+        Both options need `group_ids`."""
         request = group_pb.ListGroupLagsRequest(
             group_ids=group_ids, topic=topic, include_partitions=include_partitions, include_ages=include_ages
         )
-        try:
-            async for page in self._pages(request):
-                if page.errors:
-                    raise from_proto(page.errors[0])
-                for message in page.groups:
-                    yield group_lag_of(message)
-        except OdradekError as error:
-            if error.status != "UNIMPLEMENTED" or topic or not group_ids:
-                raise
-            for name in sorted(set(group_ids)):
-                offsets = self.list_group_offsets(name, include_lag_ms=include_ages)
-                yield lag_of_commits(name, [one async for one in offsets])
+        async for page in self._pages(request):
+            if page.errors:
+                raise from_proto(page.errors[0])
+            for message in page.groups:
+                yield group_lag_of(message)
 
     async def set_group_offsets(
         self, group_id: str, positions: Mapping[TopicPartition, Position | int]
@@ -401,8 +391,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
             raise TypeError("bindings must be a list of patterns, not one str")
         if start not in (None, "earliest", "latest"):
             raise ValueError(f"start {start!r}: allowed are earliest, latest")
-        # A node of release 0.4.0 ignores the fields of these rules, but refuses their configs.
-        rules = checked_rules(ordered=ordered, max_length=max_length, max_bytes=max_bytes).turned_on
+        checked_rules(ordered=ordered, max_length=max_length, max_bytes=max_bytes)
         request = queue_pb.CreateQueueRequest(
             queue=name,
             topic=topic,
@@ -416,14 +405,13 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
             dead_letter_topic=dead_letter_topic,
             start=start and f"EDGE_{start.upper()}",
             start_offsets=start_offsets,
-            configs=rules | config_texts(configs),
+            configs=config_texts(configs),
             topic_configs=config_texts(topic_configs),
             ordered=ordered,
             max_length=max_length,
             max_bytes=max_bytes,
         )
-        with explaining_old_nodes():
-            done = await self._call(request)
+        done = await self._call(request)
         return value_of(CreatedQueue, done, added=added_count(done))
 
     async def bind_queue(

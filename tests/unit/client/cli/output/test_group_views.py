@@ -7,13 +7,12 @@ from odradek.client.cli.output.rendering import render
 from odradek.client.descriptions import (
     Group,
     GroupMember,
-    GroupOffset,
     GroupRebalance,
     GroupTask,
     RebalanceMove,
     Subtopology,
 )
-from odradek.client.lag import lag_of_commits
+from odradek.client.lag import GroupLag, Lag, PartitionLag, TopicLag
 
 ORDERS = tuple(("orders", index) for index in range(4))
 MOVES = RebalanceMove("orders", (0, 1, 2, 7), "", "m1"), RebalanceMove("vat", (1,), "gone", "b-2")
@@ -32,8 +31,8 @@ def made(cls, *values, **more):
     return one
 
 
-def text(group, offsets=()):
-    return group_text(group, group_data(group, lag_of_commits("g", offsets)))
+def text(group, lag=GroupLag("g")):  # noqa: B008
+    return group_text(group, group_data(group, lag))
 
 
 def test_a_share_group_has_members_and_neither_offsets_nor_owners():
@@ -57,10 +56,12 @@ def test_a_consumer_group_that_migrates():
     group = made(
         Group, "g", "reconciling", "consumer", "uniform", 1, 4, members, "consumer", 4, (ENDED, GOING)
     )
-    offsets = [
-        made(GroupOffset, "orders", index, 5, -1, "", 9, one) for index, one in enumerate((4200, 0, None))
-    ]
-    assert text(group, offsets).splitlines() == [
+    partitions = tuple(
+        PartitionLag(index, Lag(4, age_ms=age_ms), 5, 9) for index, age_ms in enumerate((4200, 0, None))
+    )
+    total = Lag(12, age_ms=4200, certain_age_ms=4200)
+    lag = GroupLag("g", total, (TopicLag("orders", total, partitions),))
+    assert text(group, lag).splitlines() == [
         "g: reconciling, 2 members, lag 12, coordinator 1, assignor uniform, type consumer, epoch 4,"
         " lag unknown in 1 partition, 4.2 s behind",
         "TOPIC   PARTITION  OFFSET  END  LAG  MEMBER  INSTANCE  CLIENT  HOST  BEHIND",
@@ -85,7 +86,7 @@ def test_a_consumer_group_that_migrates():
         "  cause   b-2 joined",
         "  waits   700 ms for m1 (a at /h)",
     ]
-    data = group_data(group, lag_of_commits("g", offsets))
+    data = group_data(group, lag)
     assert json.loads(render(data, [], "json")) == yaml.safe_load(render(data, [], "yaml")) == data
     assert [row["target_member"] for row in data["partitions"]] == ["m1", "m1", "b-2", "b-2"]
 
