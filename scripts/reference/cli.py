@@ -11,7 +11,7 @@ from pathlib import Path
 from scripts.reference.markdown import DOCS, escaped, table, title
 
 from odradek.client.cli import exits
-from odradek.client.cli.main import CommandParser, cluster_options
+from odradek.client.cli.parsing import CommandParser, cluster_options
 from odradek.jepsen import cli as jepsen
 from odradek.node import cli as node
 

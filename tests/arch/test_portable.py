@@ -22,7 +22,7 @@ ONLY_FOR_A_NODE = (
 #: These first check the system, or whether it has the name.
 WITH_ANOTHER_WAY = (
     "common/object_store/folder.py",
-    "client/cli/commands/worker.py",
+    "client/cli/commands/queues/worker.py",
     "client/cli/processes/launching.py",
     "client/cli/records/pipe_gauges.py",
     "client/cli/serving.py",

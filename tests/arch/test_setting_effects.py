@@ -15,7 +15,7 @@ from odradek.storage.log_config import topic_definitions
 
 #: Settings that the cluster sets and deletes itself, with the test of that work.
 ELSEWHERE = {
-    ("topic", "internal.restore.id"): "unit/client/cli/commands/test_backup.py"
+    ("topic", "internal.restore.id"): "unit/client/cli/commands/backups/test_backup.py"
     "::test_an_interrupted_restore_continues_while_producers_wait",
     ("group", "odradek.share.deleting"): "unit/node/api/grpc/queues/test_queue_service.py"
     "::test_a_queue_that_is_created_before_a_deletion_has_ended_has_just_its_own_settings",

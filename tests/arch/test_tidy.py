@@ -341,7 +341,7 @@ def test_the_node_asks_no_timer_when_it_is_due() -> None:
 #: Modules that open a file for reading themselves, with what they read.
 OPEN_FILES = {
     "client/odradek/client/backup/location/lock.py": "a file of the kernel",
-    "client/odradek/client/cli/commands/definitions.py": "a file that the node decodes",
+    "client/odradek/client/cli/commands/queues/definitions.py": "a file that the node decodes",
     "client/odradek/client/definitions.py": "a file that the node decodes",
     "client/odradek/client/security.py": "whether OpenSSL can read a file as it is",
     "node/odradek/node/config/temporary_dirs.py": "a file of the kernel",

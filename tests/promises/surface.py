@@ -23,7 +23,7 @@ from tests.promises.python_surface import python_names
 from tests.promises.stored_surface import stored_constants, stored_records
 
 from odradek import v1
-from odradek.client.cli.main import _add_server_spellings
+from odradek.client.cli.parsing import _add_server_spellings
 from odradek.jepsen import cli as jepsen_cli
 from odradek.node import cli
 from odradek.node.config.definitions import broker_names

@@ -9,10 +9,12 @@ from contextlib import asynccontextmanager, closing
 from typing import TYPE_CHECKING
 
 from odradek.client.cli import exits
-from odradek.client.cli.commands.backup_common import open_calls, positive
+from odradek.client.cli.commands.backups.common import open_calls, positive
 from odradek.client.cli.connecting.registry import add_registry_option
-from odradek.client.cli.main import CommandParser, Verbs, argument, completes, open_admin, say, show
+from odradek.client.cli.connecting.target import open_admin
+from odradek.client.cli.output.printing import say, show
 from odradek.client.cli.output.rendering import Table
+from odradek.client.cli.parsing import CommandParser, Verbs, argument, completes
 from odradek.client.cli.tasks.arguments import parse_rate
 from odradek.client.text.wording import counted, few, printable
 from odradek.common.addresses import split_address

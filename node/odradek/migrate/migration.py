@@ -14,7 +14,7 @@ from typing import Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.exits import CommandError
-from odradek.client.cli.main import complain
+from odradek.client.cli.output.printing import complain
 from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import Calls, is_transient
 from odradek.client.filling.epochs import notes_on_rollback

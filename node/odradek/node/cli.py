@@ -13,8 +13,9 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from odradek.client.cli.main import CommandParser, mount
+from odradek.client.cli.main import mount
 from odradek.client.cli.overview import RootParser
+from odradek.client.cli.parsing import CommandParser
 from odradek.common.addresses import format_address, is_wildcard, split_address
 from odradek.common.version import VERSION
 from odradek.common.windows import IS_WINDOWS

@@ -11,7 +11,7 @@ from tests.sim.settings.stage import Stage
 from odradek.client.admin import Admin
 from odradek.client.cli.cluster.health import check_health
 from odradek.client.cli.commands import doctor
-from odradek.client.cli.main import CALL_TIMEOUT_MS
+from odradek.client.cli.connecting.target import CALL_TIMEOUT_MS
 from odradek.client.connection.rpc import rpc_of
 from odradek.client.doctor.diagnosis import diagnose
 from odradek.client.doctor.fact_finding import find_facts

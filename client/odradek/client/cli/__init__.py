@@ -1,5 +1,6 @@
 """The `odradek` command, except `start`.
 
-Start with `main`, which parses the arguments and runs one of `commands`. The other folders have their helpers,
-and `serving` has those of a command that runs as a service.
+Start with `main`, which lists `commands`. `parsing` reads a command's arguments, `running` runs it and reports its
+errors, and `connecting/target` finds its cluster. The other folders have the commands' helpers, and `serving` has those
+of a command that runs as a service.
 """

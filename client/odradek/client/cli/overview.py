@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Iterator
 from typing import Final
 
-from odradek.client.cli.main import CommandParser
+from odradek.client.cli.parsing import CommandParser
 
 #: The README's first sentence.
 _DESCRIPTION: Final = """\

@@ -14,7 +14,8 @@ from contextlib import suppress
 from typing import Any
 
 from odradek.client.cli.connecting import credentials
-from odradek.client.cli.main import cluster_of, say, show
+from odradek.client.cli.connecting.target import cluster_of
+from odradek.client.cli.output.printing import say, show
 from odradek.client.connection.cluster import ClusterConnection
 from odradek.client.connection.cluster import log as connection_log
 

@@ -7,7 +7,7 @@ import math
 import time
 
 from odradek.client.backup.watch import CopyWatch, end_watch
-from odradek.client.cli.main import complain
+from odradek.client.cli.output.printing import complain
 from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import PATIENCE_S
 from odradek.client.text.wording import printable

@@ -12,7 +12,8 @@ import pytest
 from tests.support.places import ROOT
 
 from odradek.client.cli import exits
-from odradek.client.cli import main as commands
+from odradek.client.cli.main import COMMANDS
+from odradek.client.cli.running import guarded
 from odradek.node import cli
 
 HEAVY = (
@@ -59,8 +60,8 @@ def test_the_help_lists_each_command_once_under_a_heading(alone):
     assert "\n\nqueues:\n  queue  " in text
 
 
-@pytest.mark.parametrize(("name", "_"), commands.COMMANDS)
-def test_every_command_can_be_filled(alone, name, _):
+@pytest.mark.parametrize("name", [module.rpartition(".")[2] for module, _ in COMMANDS])
+def test_every_command_can_be_filled(alone, name):
     outcome = alone(name, "--help")
     assert outcome.code == exits.OK and outcome.out.startswith(f"usage: odradek {name}")
 
@@ -70,6 +71,8 @@ def test_every_command_can_be_filled(alone, name, _):
     [
         (["topik"], "invalid choice: 'topik'"),
         (["topic"], "required: VERB"),
+        (["doctor", "--watch", "30"], "write 30s for seconds"),
+        (["consume", "t", "-o", "@-60000"], "60000s"),
         (["-s", "h:1"], "required: COMMAND"),
         (["-o", "json", "topic", "list"], "-o is not known here"),
         (["produce"], "required: TOPIC (see"),
@@ -148,7 +151,7 @@ def test_a_fault_of_ours_is_one_line_too(capsys):
     def broken(_):
         raise RuntimeError("oh\nno")
 
-    assert commands.guarded(broken, Namespace()) == exits.FAILED
+    assert guarded(broken, Namespace()) == exits.FAILED
     assert capsys.readouterr().err == (
         "odradek: RuntimeError: oh no (a bug in odradek; ODRADEK_DEBUG=1 shows where)\n"
     )
@@ -188,7 +191,7 @@ def test_ctrl_c_is_clean(server):
 
 _INTERRUPTED_IN_ANOTHER_THREAD = """
 import asyncio, signal, sys, threading
-from odradek.client.cli.main import guarded
+from odradek.client.cli.running import guarded
 
 def interrupt():
     signal.pthread_kill(threading.get_ident(), signal.SIGINT)
@@ -245,12 +248,6 @@ def test_a_closed_pipe_does_not_hide_that_records_were_refused(server):
     assert child.returncode == exits.PARTLY and b"records written: 2" in errors
 
 
-def test_a_period_that_may_be_meant_in_seconds(capsys):
-    periods = [commands.period_ms(text) for text in ("0", "1000", "30s", "30ms", "30")]
-    assert periods == [0, 1000, 30_000, 30, 30]
-    assert capsys.readouterr().err == "odradek: 30 is read as 30ms: write 30s for seconds\n"
-
-
 @pytest.mark.parametrize("command", [("consume", "t", "-o"), ("topic", "trim-prefix", "t", "-o")])
 def test_a_time_without_its_sign_is_no_option(odradek, command):
     assert "write @-1h for" in odradek(*command, "-1h").err
@@ -260,5 +257,5 @@ def test_a_warning_of_the_client_library_has_the_prefix_of_the_command(monkeypat
     log = logging.getLogger("odradek.client.connection")
     monkeypatch.setattr(log, "propagate", False)  # pytest has handlers at the root, and the command has none
     record = logging.makeLogRecord({"msg": "no answer", "levelno": logging.WARNING})
-    commands.guarded(lambda _: log.handle(record) or 0, Namespace())
+    guarded(lambda _: log.handle(record) or 0, Namespace())
     assert capsys.readouterr().err == "odradek: no answer\n"

@@ -6,7 +6,7 @@ standby, `find_after` reads only the chunks beyond the end of that copy:
     damage = BackupDamage(archive, backup)
     plan = RestorePlan(archive, backup.manifest, {}, damage)
     await damage.find_after(plan.partitions[topic, index], log, renumbering)    # for each partition; changes nothing
-    ...                                               # `cli/commands/backup_damage` lists the losses and gets consent
+    ...                                               # `cli/commands/backups/damage` lists the losses and gets consent
     plan.batches(partition, offset, renumbering)      # goes around the losses
 
 `batches` raises BackupError at damage that was not found before, so nothing is left out without being listed. After an

@@ -13,7 +13,7 @@ from ipaddress import IPv6Address, ip_network
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from odradek.client.cli import exits
-from odradek.client.cli.main import complain
+from odradek.client.cli.output.printing import complain
 
 if TYPE_CHECKING:
     from odradek.client.descriptions import Acl

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting.registry import add_registry_option
-from odradek.client.cli.main import argument
+from odradek.client.cli.parsing import argument
 
 PARTS: Final = ("key", "value")
 _PREFIXES: Final = {"value": "", "key": "key-"}

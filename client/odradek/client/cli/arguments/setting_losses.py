@@ -15,8 +15,8 @@ from odradek.client.admin.queue_listing import listed_queues
 from odradek.client.cli.arguments import retention
 from odradek.client.cli.arguments.resolving import offset_bounds
 from odradek.client.cli.arguments.retention import NODE_NAMES, is_on, limit
-from odradek.client.cli.main import complain
 from odradek.client.cli.output.confirming import insist
+from odradek.client.cli.output.printing import complain
 from odradek.client.cli.output.rendering import Table
 from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.client.errors import OdradekError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from odradek.client.cli import exits
-from odradek.client.cli.main import complain
+from odradek.client.cli.output.printing import complain
 from odradek.common.setting_rules import warning_of_unit, without_unit
 
 

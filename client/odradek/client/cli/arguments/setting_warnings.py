@@ -9,7 +9,7 @@ from typing import Final
 
 from odradek.client.admin import Admin
 from odradek.client.cli.arguments.setting_losses import confirm_losses
-from odradek.client.cli.main import complain
+from odradek.client.cli.output.printing import complain
 from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.client.errors import OdradekError
 from odradek.client.text.quantities import format_duration_ms

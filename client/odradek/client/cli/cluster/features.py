@@ -6,8 +6,10 @@ import argparse
 import sys
 
 from odradek.client.cli import exits
-from odradek.client.cli.main import CommandParser, Verbs, argument, open_admin, say, show_rows
+from odradek.client.cli.connecting.target import open_admin
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
+from odradek.client.cli.output.printing import say, show_rows
+from odradek.client.cli.parsing import CommandParser, Verbs, argument
 
 _NO_WAY_BACK = "There is no way back: afterwards no node can run a release without these levels."
 

@@ -17,7 +17,8 @@ from odradek.client.cli.cluster.stop_impact import (
     impact_of,
     lagging_voters,
 )
-from odradek.client.cli.main import complain, open_admin, show
+from odradek.client.cli.connecting.target import open_admin
+from odradek.client.cli.output.printing import complain, show
 from odradek.client.cli.output.rendering import properties
 from odradek.client.descriptions import Cluster, NodeStatus, QuorumProbe
 from odradek.client.doctor.diagnosis import VOTER_SILENT_MS, node_failures

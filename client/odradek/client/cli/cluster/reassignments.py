@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from odradek.client.admin import Admin
-from odradek.client.cli.main import complain
 from odradek.client.cli.output.confirming import confirm, is_shown
+from odradek.client.cli.output.printing import complain
 from odradek.client.cli.output.progress import ProgressBar
 from odradek.client.cli.output.rendering import Table
 from odradek.client.descriptions import Reassignment

@@ -9,20 +9,18 @@ from itertools import cycle, islice
 from typing import TYPE_CHECKING, Any
 
 from odradek.client.cli import exits
-from odradek.client.cli.commands.produce import COMPRESSIONS
-from odradek.client.cli.main import (
-    CommandParser,
-    Verbs,
-    argument,
-    completes,
-    open_admin,
-    period_ms,
-    show,
-    target_of,
-)
+from odradek.client.cli.commands.topics.produce import COMPRESSIONS
+from odradek.client.cli.connecting.target import open_admin, target_of
 from odradek.client.cli.output.latencies import Latencies
+from odradek.client.cli.output.printing import show
 from odradek.client.cli.output.progress import ProgressBar
-from odradek.client.text.quantities import format_size, parse_duration_ms, parse_size_bytes
+from odradek.client.cli.parsing import CommandParser, Verbs, argument, completes
+from odradek.client.text.quantities import (
+    format_size,
+    parse_duration_ms,
+    parse_duration_with_unit_ms,
+    parse_size_bytes,
+)
 
 if TYPE_CHECKING:
     from odradek.client.producer import Producer
@@ -51,7 +49,7 @@ def fill(parser: CommandParser) -> None:
     produce.add_argument(
         "--duration",
         metavar="DURATION",
-        type=period_ms,
+        type=argument(parse_duration_with_unit_ms),
         help="write for this long, instead of -n",
     )
     produce.add_argument(
@@ -98,7 +96,12 @@ def fill(parser: CommandParser) -> None:
     consume = verbs.add("consume", _consume, "read records, and measure how fast they arrive", output=True)
     completes(consume.add_argument("topic", metavar="TOPIC", help="the topic for the test records"), "topic")
     consume.add_argument("-n", "--num", type=int, metavar="N", help="how many records; default: all")
-    consume.add_argument("--duration", metavar="DURATION", type=period_ms, help="stop after this time")
+    consume.add_argument(
+        "--duration",
+        metavar="DURATION",
+        type=argument(parse_duration_with_unit_ms),
+        help="stop after this time",
+    )
 
 
 async def _produce(options: argparse.Namespace) -> int:

@@ -11,20 +11,11 @@ from typing import TYPE_CHECKING, Any, Final
 from odradek.client.cli import exits
 from odradek.client.cli.arguments.partitions import parse_move, parse_topic_partitions
 from odradek.client.cli.cluster import features
-from odradek.client.cli.main import (
-    CommandParser,
-    Verbs,
-    argument,
-    complain,
-    completes,
-    leaf,
-    open_admin,
-    report,
-    say,
-    show,
-    show_rows,
-)
+from odradek.client.cli.connecting.target import open_admin
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
+from odradek.client.cli.output.printing import complain, say, show, show_rows
+from odradek.client.cli.parsing import CommandParser, Verbs, argument, completes, leaf
+from odradek.client.cli.running import report
 from odradek.client.cli.tasks.arguments import add_cluster_verbs
 from odradek.common.addresses import format_address
 

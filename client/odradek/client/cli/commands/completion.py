@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting import credentials
-from odradek.client.cli.main import CommandParser, Verbs, cluster_options, say
+from odradek.client.cli.output.printing import say
+from odradek.client.cli.parsing import CommandParser, Verbs, cluster_options
 from odradek.client.connecting.credentials import SETTINGS
 from odradek.client.connecting.errors import SettingsError
 
@@ -229,7 +230,7 @@ def _looked_up(wanted: Completions) -> list[str]:
     import asyncio
 
     from odradek.client.cli.connecting.registry import open_registry
-    from odradek.client.cli.main import ClientArguments, cluster_of, reachable
+    from odradek.client.cli.connecting.target import ClientArguments, cluster_of, reachable
 
     namespace = argparse.Namespace(**{"server": None, "profile": None, "registry": None, **wanted.options})
 

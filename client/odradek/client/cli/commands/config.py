@@ -9,17 +9,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.arguments.setting_values import parse_settings
-from odradek.client.cli.main import (
-    CommandParser,
-    Verbs,
-    argument,
-    complain,
-    completes,
-    open_admin,
-    say,
-    show_rows,
-)
+from odradek.client.cli.connecting.target import open_admin
 from odradek.client.cli.output.confirming import add_yes
+from odradek.client.cli.output.printing import complain, say, show_rows
+from odradek.client.cli.parsing import CommandParser, Verbs, argument, completes
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin

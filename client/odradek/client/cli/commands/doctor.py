@@ -9,19 +9,14 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from odradek.client.cli import exits, main
-from odradek.client.cli.main import (
-    CommandParser,
-    completes,
-    leaf,
-    open_admin,
-    period_ms,
-    say,
-    show,
-    target_of,
-)
+from odradek.client.cli import exits
+from odradek.client.cli.connecting import target
+from odradek.client.cli.connecting.target import open_admin, target_of
+from odradek.client.cli.output.printing import say, show
+from odradek.client.cli.parsing import CommandParser, argument, completes, leaf
 from odradek.client.doctor.diagnosis import diagnose, tls_failure
 from odradek.client.doctor.facts import ClockFact, DialedListener, DoctorFinding, Facts
+from odradek.client.text.quantities import parse_duration_with_unit_ms
 from odradek.common.fsync import sync_descriptor
 
 if TYPE_CHECKING:
@@ -53,7 +48,7 @@ The exit code is 1 if a finding is critical, 5 if the worst finding is a warning
 def fill(parser: CommandParser) -> None:
     leaf(parser, _doctor, output=True, examples=_EXAMPLES)
     parser.add_argument(
-        "--watch", metavar="DURATION", type=period_ms, default=4000,
+        "--watch", metavar="DURATION", type=argument(parse_duration_with_unit_ms), default=4000,
         help="how long to watch groups for repeated rebalances; default: 4s",
     )  # fmt: skip
     completes(
@@ -75,7 +70,7 @@ async def _doctor(options: argparse.Namespace) -> int:
     from odradek.client.errors import AuthenticationError
 
     try:
-        async with open_admin(options, CALL_TIMEOUT_MS - main.CALL_TIMEOUT_MS) as admin:
+        async with open_admin(options, CALL_TIMEOUT_MS - target.CALL_TIMEOUT_MS) as admin:
             facts = await _collect(admin, servers, options.watch, options.group)
     except AuthenticationError as error:
         if error.reason != "TLS_FAILED":

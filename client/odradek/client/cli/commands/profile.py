@@ -8,17 +8,10 @@ from typing import Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting.credentials import settings_of
-from odradek.client.cli.main import (
-    CommandParser,
-    Verbs,
-    argument,
-    cluster_of,
-    completes,
-    say,
-    show,
-    show_rows,
-)
+from odradek.client.cli.connecting.target import cluster_of
 from odradek.client.cli.output.confirming import add_yes, confirm, is_shown
+from odradek.client.cli.output.printing import say, show, show_rows
+from odradek.client.cli.parsing import CommandParser, Verbs, argument, completes
 from odradek.client.connecting import credentials
 from odradek.client.connecting.errors import SettingsError
 from odradek.client.connecting.profiles import (

@@ -8,7 +8,7 @@ from contextlib import aclosing
 from typing import TYPE_CHECKING, Final
 
 from odradek.client.cli.connecting import credentials
-from odradek.client.cli.main import cluster_of, open_admin, target_of
+from odradek.client.cli.connecting.target import cluster_of, open_admin, target_of
 from odradek.common.addresses import format_address, split_address
 
 if TYPE_CHECKING:

@@ -13,7 +13,9 @@ from typing import Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.connecting import credentials
-from odradek.client.cli.main import cluster_of, cluster_options, complain
+from odradek.client.cli.connecting.target import cluster_of
+from odradek.client.cli.output.printing import complain
+from odradek.client.cli.parsing import cluster_options
 from odradek.client.connecting import defaults
 from odradek.client.connecting.credentials import Settings
 from odradek.client.connecting.errors import SettingsError

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli.arguments.resolving import offset_bounds
-from odradek.client.cli.main import target_of
+from odradek.client.cli.connecting.target import target_of
 from odradek.client.cli.output.rendering import Table
 
 if TYPE_CHECKING:

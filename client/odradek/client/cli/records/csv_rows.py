@@ -15,7 +15,7 @@ from functools import cache
 from itertools import chain, islice
 from typing import Any, Final, NamedTuple
 
-from odradek.client.cli.main import complain
+from odradek.client.cli.output.printing import complain
 from odradek.client.cli.records.input_format import (
     INPUT_BYTES_MAX,
     RECORD_BYTES_MAX,

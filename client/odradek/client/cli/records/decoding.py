@@ -7,7 +7,7 @@ import json
 from typing import Any, Final
 from uuid import UUID
 
-from odradek.client.cli.main import complain
+from odradek.client.cli.output.printing import complain
 from odradek.client.cli.records.json_lines import as_json, as_json_line
 from odradek.client.cli.records.record_format import RecordPrinter
 from odradek.client.cli.records.schema_cache import SchemaCache

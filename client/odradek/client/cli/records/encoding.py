@@ -11,7 +11,7 @@ from uuid import UUID
 
 from odradek.client.cli import exits
 from odradek.client.cli.arguments.schema_choice import choice_of
-from odradek.client.cli.main import complain
+from odradek.client.cli.output.printing import complain
 from odradek.client.cli.records.input_format import InputFormat, InputRecord, LineField
 from odradek.client.cli.records.input_reader import InputBatch
 from odradek.client.cli.records.schema_cache import SchemaCache

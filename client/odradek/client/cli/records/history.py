@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from odradek.client.cli import exits
 from odradek.client.cli.arguments import retention
 from odradek.client.cli.arguments.times import format_time_ms
-from odradek.client.cli.main import open_admin
+from odradek.client.cli.connecting.target import open_admin
 from odradek.client.cli.records.input_format import InputRecord
 from odradek.client.errors import AccessDeniedError, UnknownTopicError
 from odradek.client.text.quantities import format_duration_ms

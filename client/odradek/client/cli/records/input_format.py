@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 from uuid import UUID
 
 from odradek.client.cli.arguments.times import parse_timestamp_ms
-from odradek.client.cli.main import complain
+from odradek.client.cli.output.printing import complain
 from odradek.client.cli.records.header_text import parse_headers
 from odradek.client.cli.records.record_format import split_template
 from odradek.common import text_files

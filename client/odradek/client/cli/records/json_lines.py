@@ -22,7 +22,7 @@ from typing import Any, Final
 from uuid import UUID
 
 from odradek.client.cli.arguments.times import LIKE_SECONDS
-from odradek.client.cli.main import complain
+from odradek.client.cli.output.printing import complain
 from odradek.client.cli.records.input_format import (
     InputRecord,
     LineField,

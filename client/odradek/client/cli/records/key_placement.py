@@ -8,7 +8,8 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from odradek.client.cli import exits
-from odradek.client.cli.main import complain, target_of
+from odradek.client.cli.connecting.target import target_of
+from odradek.client.cli.output.printing import complain
 from odradek.client.cli.records.partitioners import PARTITIONERS
 from odradek.client.connection.cluster import ClusterConnection
 from odradek.client.connection.rpc import rpc_of

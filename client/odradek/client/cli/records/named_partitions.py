@@ -7,7 +7,8 @@ from contextlib import suppress
 
 from odradek.client.cli import exits
 from odradek.client.cli.arguments.resolving import partitions_of
-from odradek.client.cli.main import complain, open_admin
+from odradek.client.cli.connecting.target import open_admin
+from odradek.client.cli.output.printing import complain
 from odradek.client.cli.records.input_format import InputRecord
 from odradek.client.descriptions import ConfigResource, Topic
 from odradek.client.errors import AccessDeniedError, InvalidRequestError, TopicExistsError, UnknownTopicError

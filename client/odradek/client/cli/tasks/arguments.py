@@ -5,8 +5,8 @@ from __future__ import annotations
 import argparse
 from functools import partial
 
-from odradek.client.cli.main import CommandParser, Verbs, argument, completes
 from odradek.client.cli.output.confirming import add_yes
+from odradek.client.cli.parsing import CommandParser, Verbs, argument, completes
 from odradek.client.text.quantities import parse_size_bytes
 
 

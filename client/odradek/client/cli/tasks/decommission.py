@@ -14,7 +14,8 @@ from functools import partial
 
 from odradek.client.admin import Admin
 from odradek.client.cli import exits
-from odradek.client.cli.main import complain, open_admin
+from odradek.client.cli.connecting.target import open_admin
+from odradek.client.cli.output.printing import complain
 from odradek.client.cli.tasks.moves import (
     PASSING,
     ClusterTask,

@@ -18,8 +18,8 @@ from typing import Any, Final, NamedTuple, TypeVar
 from odradek.client.admin import Admin
 from odradek.client.cli import exits
 from odradek.client.cli.cluster.reassignments import awaited_nodes
-from odradek.client.cli.main import complain, say, show
 from odradek.client.cli.output.confirming import confirm, is_shown
+from odradek.client.cli.output.printing import complain, say, show
 from odradek.client.cli.output.progress import TransferProgress
 from odradek.client.cli.output.rendering import Table
 from odradek.client.cli.tasks.planner import BrokerState, Placement, Plan

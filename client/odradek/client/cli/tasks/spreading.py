@@ -9,7 +9,7 @@ from typing import Final
 
 from odradek.client.admin import Admin
 from odradek.client.cli import exits
-from odradek.client.cli.main import open_admin
+from odradek.client.cli.connecting.target import open_admin
 from odradek.client.cli.tasks.moves import (
     ClusterTask,
     Survey,

@@ -8,8 +8,9 @@ from functools import partial
 
 from odradek.client.admin import Admin
 from odradek.client.cli import exits
-from odradek.client.cli.main import complain, open_admin, say, show_rows
+from odradek.client.cli.connecting.target import open_admin
 from odradek.client.cli.output.confirming import confirm, is_shown
+from odradek.client.cli.output.printing import complain, say, show_rows
 from odradek.client.cli.output.rendering import Table
 from odradek.client.cli.tasks.moves import KRAFT_VERSION, patiently
 from odradek.client.descriptions import NodeStatus

@@ -18,7 +18,7 @@ from types import ModuleType
 from typing import Any, Final
 
 from odradek.client.cli import exits
-from odradek.client.cli.main import complain
+from odradek.client.cli.output.printing import complain
 from odradek.client.cli.worker_django.failed_import import forget_dependents
 from odradek.client.cli.worker_django.loggers import keeping_loggers
 from odradek.client.patterns.worker.handlers import error_text

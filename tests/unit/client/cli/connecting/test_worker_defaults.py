@@ -12,7 +12,7 @@ from odradek.client import Security
 from odradek.client.cli import exits
 from odradek.client.cli.connecting import credentials, worker_defaults
 from odradek.client.cli.connecting.worker_defaults import WorkerDefaults
-from odradek.client.cli.main import add_cluster_options
+from odradek.client.cli.parsing import add_cluster_options
 from odradek.client.patterns import Cluster
 from odradek.client.sync import Admin, Producer
 from odradek.testing import BrokerThread

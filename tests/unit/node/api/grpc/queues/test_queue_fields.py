@@ -6,7 +6,7 @@ from tests.support.in_process.queue_worker import Queue
 from tests.support.in_process.stream_node import on_node
 
 from odradek.client.admin import Admin
-from odradek.client.cli.commands import queue as queue_command
+from odradek.client.cli.commands.queues import queue as queue_command
 from odradek.client.cli.output.queue_views import queue_data
 from odradek.client.queue_descriptions import queue_of
 from odradek.node.queues.catalog.spec import QueueSpec
@@ -97,6 +97,6 @@ def test_the_python_client_has_each_described_field():
 def test_the_command_sets_and_shows_each_setting():
     source = inspect.getsource(queue_command)
     unset = [name for name in SETTINGS if f" {name}=" not in source]
-    assert unset == [], "`_create` in `client/cli/commands/queue` needs an option for each of these"
+    assert unset == [], "`_create` in `client/cli/commands/queues/queue` needs an option for each of these"
     hidden = SETTINGS.keys() - queue_data(queue_of(pb.Queue())).keys()
     assert not hidden, "`queue_data` in `client/cli/output/queue_views` must show these"

@@ -1,0 +1,1 @@
+"""The commands for queues: `queue`, `definitions`, and `worker`, which runs the code that processes messages."""
