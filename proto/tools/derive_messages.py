@@ -404,6 +404,7 @@ OWN_FIELDS: dict[str, list[dict[str, Any]]] = {
         },
     ],
     "ShareFetchResponse.PartitionData": [
+        # No node reads it. Nodes of 0.6.0 send it, so its tag is taken.
         {"name": "HasRecords", "type": "bool", "versions": "2+", "taggedVersions": "2+", "tag": 10_000},
         {
             "name": "LockEpoch",

@@ -4,9 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pika
 import pytest
-from tests.amqp.player import REPLY_TO
 from tests.amqp.three_nodes import NODES, SOON_S, AmqpCluster, Inbox
-from tests.support.clients.large_requests import Request
 from tests.support.processes.clusters import OdradekFromFile
 from tests.support.processes.earlier_code import RELEASE_0_4_0, EarlierNode, unpack_commit
 from tests.support.waiting import wait_until
@@ -14,8 +12,6 @@ from tests.support.waiting import wait_until
 from odradek.client import OdradekError
 from odradek.client.policies import AmqpPolicy
 from odradek.client.sync import Admin
-from odradek.node.metadata.data_levels import DATA_VERSION, QUEUES_LEVEL
-from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]
 
@@ -100,56 +96,6 @@ def test_dead_letters_that_wait_in_the_order_of_their_rejects_outlast_an_upgrade
         inbox.channel.queue_bind(dead, "amq.fanout")
         wait_until(lambda: len(inbox.poll().deliveries) >= len(bodies), SOON_S)
         assert sorted(body for _, _, body in inbox.deliveries) == sorted(bodies)
-        cluster.disconnect()
-
-
-def test_consumers_and_direct_replies_work_among_both_releases_and_when_the_level_is_raised(tmp_path):
-    unpack_commit(RELEASE_0_4_0, tmp_path)
-
-    def upgrade(node):
-        cluster.stop(node)
-        cluster.nodes[node].flavour = OdradekFromFile()
-        cluster.start([node])
-
-    def new_caller(node):
-        """Return the channel of a new consumer of direct replies, the list that gets them, and its address."""
-        replies = []
-        channel = cluster.channel(node)
-        channel.basic_consume(REPLY_TO, lambda *delivery: replies.append(delivery[-1]), auto_ack=True)
-        count = len(requests.deliveries)
-        channel.basic_publish("", queue, b"call", pika.BasicProperties(reply_to=REPLY_TO))
-        requests.take(count + 1)
-        return channel, replies, requests.deliveries[-1][1].reply_to
-
-    def check_replies(channel, replies, address):
-        replies.clear()
-        for node in NODES:
-            cluster.channel(node).basic_publish("", address, b"%d" % node)
-        wait_until(lambda: channel.connection.process_data_events(0.01) or len(replies) == 3, SOON_S)
-        assert sorted(replies) == [b"1", b"2", b"3"]
-
-    with AmqpCluster(tmp_path) as cluster:
-        for server in cluster.nodes.values():
-            server.flavour = EarlierNode(tmp_path)
-        cluster.start()
-        upgrade(1)
-        queue = cluster.queue()
-        requests = Inbox(cluster, 1, queue)
-        check_replies(*new_caller(1))
-        check_replies(*new_caller(2))
-        for node in 2, 3:
-            upgrade(node)
-            cluster.await_in_sync({f"amqp.{queue}": 1}, 3)
-        before = new_caller(1)
-        update = UpdateFeaturesRequest.FeatureUpdateKey(feature=DATA_VERSION, max_version_level=QUEUES_LEVEL)
-        Request("UPDATE_FEATURES", feature_updates=[update], timeout_ms=30_000).send(
-            cluster.nodes[1]
-        ).checked()
-        after = new_caller(1)
-        assert after[-1].startswith(f"{REPLY_TO}.1.") and not before[-1].startswith(f"{REPLY_TO}.1.")
-        check_replies(*before)
-        check_replies(*after)
-        assert cluster.channel(2).queue_declare(queue, passive=True).method.consumer_count == 1
         cluster.disconnect()
 
 

@@ -8,8 +8,6 @@ from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.amqp.stored import limit_segments, segments_of, stored_values
 from tests.sim.settings.stage import Stage
 
-from odradek.node.controller import features
-from odradek.node.metadata.data_levels import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.upkeep import compaction
 from odradek.node.runtime.deferred import Deferred
@@ -243,21 +241,6 @@ def test_a_finished_message_stays_five_seconds_for_a_backup():
         finished_ms = stage.now_ms()
         stage.until(lambda: stored_values(stage.node, TOPIC).count(FINISHED) < 23)
         assert stage.now_ms() - finished_ms >= 5000
-
-
-@pytest.mark.ci
-def test_nothing_goes_below_the_feature_level_and_all_once_it_is_raised(monkeypatch):
-    earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: QUEUES_LEVEL - 1}
-    monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
-    with staged() as (stage, client):
-        send_task(stage, client, "q", "task", DAY_S)
-        pass_traffic(stage, client)
-        stage.wait(FREED_S)
-        assert has_all_finished(stage.node)
-        update = {"feature": DATA_VERSION, "max_version_level": QUEUES_LEVEL, "upgrade_type": 1}
-        assert not stage.ask("UPDATE_FEATURES", feature_updates=[update], timeout_ms=3000).error_code
-        stage.wait(FREED_S)
-        assert unfinished_on(stage.node) == [b"task"]
 
 
 @pytest.mark.ci

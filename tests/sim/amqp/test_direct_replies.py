@@ -8,8 +8,6 @@ from tests.sim.settings.stage import Stage
 
 from odradek.node.amqp.replies.addresses import REPLY_TO, ReplyAddresses
 from odradek.node.api.amqp import reply_consumer
-from odradek.node.controller import features
-from odradek.node.metadata.data_levels import DATA_VERSION, QUEUES_LEVEL
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import ForwardRepliesResponse
 
@@ -165,21 +163,3 @@ def test_a_consumer_needs_no_permission_and_a_reply_needs_write_on_the_prefix():
         stage.wait(1)
         assert bodies(requester) == [b"allowed", b"dead"]
         assert requester.deliveries[1].properties["headers"]["x-first-death-queue"] == "wait-bob"
-
-
-def test_below_the_level_a_queue_stands_in_and_outlasts_the_upgrade(monkeypatch):
-    earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: QUEUES_LEVEL - 1}
-    monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
-    with listening(Stage()) as stage:
-        server = client_at(stage, stage.node)
-        server.declare("requests")
-        requesters = [client_at(stage, stage.node) for _ in range(2)]
-        old = address_of(requesters[0], server)
-        update = {"feature": DATA_VERSION, "max_version_level": QUEUES_LEVEL, "upgrade_type": 1}
-        assert not stage.ask("UPDATE_FEATURES", feature_updates=[update], timeout_ms=3000).error_code
-        new = address_of(requesters[1], server)
-        assert set(stage.node.broker.node.image.declared_queues) == {"amqp.requests", f"amqp.{old}"}
-        for requester, address in zip(requesters, (old, new)):
-            assert server.declare(address, passive=True).consumer_count == 1
-            server.publish("", address, b"reply")
-            assert requester.receive().body == b"reply"

@@ -7,8 +7,6 @@ import pytest
 from tests.sim.amqp.dead_letters import at_once, led_by, publish_numbers, three_nodes
 from tests.sim.amqp.staged import StagedClient
 
-from odradek.node.controller import features
-from odradek.node.metadata.data_levels import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.queues.leader.fetch import ShareRequest
 from odradek.proto.kafka.messages.share import ShareFetchRequest
 
@@ -252,20 +250,3 @@ def test_the_consumers_of_an_alias_take_turns_and_a_get_asks_each_leader(stage):
         publish_numbers(stage, clients[0], "topic", [number])
     stage.wait(0.1)
     assert all(client.deliveries for client in clients) and sum(len(one.deliveries) for one in clients) == 4
-
-
-@pytest.mark.ci
-def test_a_remote_consumer_polls_until_the_level_is_raised(monkeypatch):
-    earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: QUEUES_LEVEL - 1}
-    monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
-    with three_nodes() as stage:
-        queue = Consumed(stage, [2])
-        parked = stage.node.broker.node.shares.deadlines
-        queue.publish([0], _QUIET_S)
-        assert len(list(parked)) == 1 and queue.consumers[0].get(queue.name) is None
-        update = {"feature": DATA_VERSION, "max_version_level": QUEUES_LEVEL, "upgrade_type": 1}
-        assert not stage.ask("UPDATE_FEATURES", feature_updates=[update], timeout_ms=3000).error_code
-        queue.publish([1], _QUIET_S)
-        assert not list(parked)
-        queue.publish([2])
-        assert queue.got() == [[0, 1, 2]]

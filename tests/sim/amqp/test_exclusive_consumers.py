@@ -7,8 +7,6 @@ from tests.sim.amqp.client import Closed
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
-from odradek.node.groups.share import protocol
-from odradek.node.queues.members import batched_heartbeat
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     BatchedShareHeartbeatRequest,
@@ -120,19 +118,6 @@ def test_two_aliases_of_a_queue_have_one_exclusive_consumer(stage):
 
 
 @pytest.mark.ci
-def test_a_coordinator_that_admits_everyone_lets_no_two_run(stage, monkeypatch):
-    """That of release 0.4.0 does."""
-    monkeypatch.setattr(protocol, "conflicting_members", lambda *_: [])
-    monkeypatch.setattr(batched_heartbeat, "QUEUES_LEVEL", 1000)
-    queue = new_queue(stage)
-    admitted = winners(stage, queue, stage.cluster.brokers)
-    assert len(admitted) <= 1
-    (winner,) = admitted or winners(stage, queue, [stage.node])
-    assert not winners(stage, queue, stage.cluster.brokers, (True, False, False))
-    winner.close()
-
-
-@pytest.mark.ci
 def test_a_join_that_is_repeated_at_the_next_coordinator_does_not_lose_to_itself(stage):
     queue = new_queue(stage)
     coordinator, near, far = coordinator_and_others(stage, queue)
@@ -200,11 +185,9 @@ def test_one_whose_heartbeats_do_not_arrive_stops_before_another_begins(stage, m
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("level", [batched_heartbeat.QUEUES_LEVEL, 1000], ids=["batched", "heartbeats"])
 def test_a_leave_that_fails_is_repeated_so_that_the_next_one_need_not_wait_for_the_session(
-    stage, monkeypatch, level
+    stage, monkeypatch
 ):
-    monkeypatch.setattr(batched_heartbeat, "QUEUES_LEVEL", level)
     queue = new_queue(stage)
     (old,) = winners(stage, queue, [stage.node])
     router = stage.node.broker.node.router
@@ -213,8 +196,6 @@ def test_a_leave_that_fails_is_repeated_so_that_the_next_one_need_not_wait_for_t
     async def drop_leaves(context, request, deadline, **options):
         if isinstance(request, BatchedShareHeartbeatRequest) and request.leaves:
             return BatchedShareHeartbeatResponse(error_code=ErrorCode.COORDINATOR_NOT_AVAILABLE)
-        if isinstance(request, ShareGroupHeartbeatRequest) and request.member_epoch == -1:
-            return ShareGroupHeartbeatResponse(error_code=ErrorCode.COORDINATOR_NOT_AVAILABLE)
         return await send(context, request, deadline, **options)
 
     with monkeypatch.context() as patch:

@@ -263,10 +263,7 @@ def test_an_alias_has_the_publish_rate_of_its_topic(stage, client):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("is_in_bulk", [True, False])
-def test_a_frozen_node_costs_only_the_numbers_of_its_queues(is_in_bulk, requests, monkeypatch):
-    if not is_in_bulk:
-        monkeypatch.setattr(counts, "RULES_LEVEL", 1000)  # no cluster has reached it
+def test_a_frozen_node_costs_only_the_numbers_of_its_queues(requests, monkeypatch):
     monkeypatch.setattr(counts, "_QUEUES_AT_ONCE", 1)
     monkeypatch.setattr(bulk_counts, "QUEUES_PER_REQUEST", 2)
     settings = {"default.replication.factor": 3, "odradek.coordinator.shards": 2}
@@ -279,7 +276,7 @@ def test_a_frozen_node_costs_only_the_numbers_of_its_queues(is_in_bulk, requests
             fill(there, name, 1)
         requests.clear()
         assert listing(stage) == {"near": (1, 1, 0, 1)} | dict.fromkeys("abcde", (1, 0, 0, 0))
-        assert requests["CountQueues"] == (4 if is_in_bulk else 0)
+        assert requests["CountQueues"] == 4
 
         stage.other.freeze()
         began_ms = stage.now_ms()

@@ -6,8 +6,8 @@ import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
-from odradek.node.queues.leader import handover, partition, request_batcher
-from odradek.proto.kafka.messages.between_nodes import UpdateShareStateRequest
+from odradek.node.queues.leader import handover, request_batcher
+from odradek.proto.kafka.messages.between_nodes import UpdateShareStatesRequest
 
 SETTINGS = {"default.replication.factor": 3, "broker.session.timeout.ms": 3000}
 QUORUM = {"x-queue-type": "quorum", "x-delivery-limit": 1}
@@ -151,7 +151,7 @@ def test_a_stop_waits_for_a_long_line_of_last_writes_only_while_it_moves(monkeyp
         send = router.send
 
         async def write_slowly(context, request, deadline, **options):
-            if isinstance(request, UpdateShareStateRequest):
+            if isinstance(request, UpdateShareStatesRequest):
                 await asyncio.sleep(write_s)
             return await send(context, request, deadline, **options)
 
@@ -208,17 +208,6 @@ def test_a_crash_does_not_flag_the_messages_that_are_not_due():
         stage.node.kill()
         stage.start(stage.node)
         assert drain(stage, stage.node, "jobs", 2 * HELD) == bodies(held)
-
-
-@ci
-def test_a_crash_flags_the_whole_backlog_while_an_earlier_release_may_lead(monkeypatch):
-    monkeypatch.setattr(partition, "DELIVERY_BOUND_LEVEL", 1000)
-    with listening(Stage()) as stage:
-        fill(stage, "jobs", 200)
-        hold(stage, stage.node, "jobs")
-        stage.node.kill()
-        stage.start(stage.node)
-        assert len(drain(stage, stage.node, "jobs", 200)) == 200
 
 
 def test_what_the_consumers_of_a_deleted_alias_held_is_flagged():

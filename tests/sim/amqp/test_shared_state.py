@@ -5,13 +5,11 @@ from unittest.mock import patch
 import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
-from tests.support.clients.kafka_messages import build
 
-from odradek.node.controller import features
-from odradek.node.metadata.data_levels import DATA_VERSION, QUEUES_LEVEL
-from odradek.node.queues.leader import shard_writer, state_requests
+from odradek.node.queues.leader import shard_writer
 from odradek.node.queues.leader.partition import SharePartition
-from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest, UpdateFeaturesResponse
+from odradek.proto.kafka.errors import ErrorCode
+from odradek.proto.kafka.messages.between_nodes import ShareUpdateKind
 
 QUEUES = [f"jobs-{number}" for number in range(12)]
 
@@ -49,9 +47,7 @@ def entries(node):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("level", [state_requests.QUEUES_LEVEL, 1000])
-def test_acknowledgements_of_many_queues_share_entries_at_another_node(monkeypatch, level):
-    monkeypatch.setattr(state_requests, "QUEUES_LEVEL", level)
+def test_acknowledgements_of_many_queues_share_entries_at_another_node():
     with listening(Stage({"default.replication.factor": 1}, 2)) as stage:
         client, deliveries = holding_one_of_each(stage)
         (controller,) = stage.cluster.voters
@@ -60,8 +56,8 @@ def test_acknowledgements_of_many_queues_share_entries_at_another_node(monkeypat
         with patch.object(router, "attempt", wraps=router.attempt) as attempt:
             acknowledge_together(stage, client, deliveries)
         sent = sum(call.args[1].INFO.name.startswith("UpdateShareState") for call in attempt.call_args_list)
-        assert sent >= len(QUEUES) if level == 1000 else 0 < sent <= len(QUEUES) // 2
-        assert level == 1000 or entries(controller) - before <= len(QUEUES) // 2
+        assert 0 < sent <= len(QUEUES) // 2
+        assert entries(controller) - before <= len(QUEUES) // 2
         assert left_after_a_crash(stage) == []
 
 
@@ -99,34 +95,15 @@ def test_a_planned_stop_hands_many_queues_over_without_a_repeat():
         assert [client.declare(queue, passive=True).message_count for queue in QUEUES] == [0] * len(QUEUES)
 
 
-@pytest.mark.ci
-def test_raising_the_level_under_publishers_and_consumers_loses_and_repeats_nothing(monkeypatch):
-    earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: QUEUES_LEVEL - 1}
-    monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
-    with listening(Stage({"default.replication.factor": 3}, 3, has_controller=False)) as stage:
-        consumer, held = holding_one_of_each(stage)
-        publisher = StagedClient(stage, stage.other, pause_s=0.001)
-        links = stage.other.broker.node._links[0]._current
-        assert not links
-        update = {"feature": DATA_VERSION, "max_version_level": QUEUES_LEVEL, "upgrade_type": 1}
-        request = build(UpdateFeaturesRequest, {"feature_updates": [update], "timeout_ms": 3000})
-        confirms = []
-        bodies = {queue: [] for queue in QUEUES}
-        for number in range(10):
-            if number == 3:
-                asking = stage.client.ask(stage.node.address, request, 1, UpdateFeaturesResponse)
-                raising = stage.client.loop.create_task(asking)
-            for queue in QUEUES:
-                confirms.append(publisher.publish("", queue, b"%d" % number))
-                while consumer.deliveries:
-                    delivery = consumer.receive()
-                    bodies[delivery.routing_key].append(delivery.body)
-                    consumer.ack(delivery)
+def test_the_request_for_one_group_that_nodes_of_0_6_0_send_is_served():
+    with listening(Stage()) as stage:
+        client = StagedClient(stage, pause_s=0)
+        client.declare("jobs")
+        client.consume("jobs")
         stage.wait(1)
-        assert not raising.result().error_code and links
-        assert all(one.result() is True for one in confirms)
-        for delivery in consumer.deliveries:
-            bodies[delivery.routing_key].append(delivery.body)
-        assert bodies == {queue: [b"%d" % number for number in range(10)] for queue in QUEUES}
-        acknowledge_together(stage, consumer, [*held, *consumer.deliveries])
-        assert left_after_a_crash(stage) == []
+        topic_id = stage.node.broker.node.image.topic("amqp.jobs").topic_id
+        load = [{"kind": ShareUpdateKind.LOAD, "topic_id": topic_id, "owner": 7, "leader_epoch": 9}]
+        (outcome,) = stage.ask("UPDATE_SHARE_STATE", group_id="amqp.jobs", updates=load).outcomes
+        assert outcome.is_owner and outcome.state.start_offset == 0
+        missing = stage.ask("UPDATE_SHARE_STATE", group_id="gone", updates=load)
+        assert missing.error_code == ErrorCode.GROUP_ID_NOT_FOUND

@@ -6,10 +6,8 @@ import pytest
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
-from odradek.node.controller import features
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.share.protocol import ShareProtocol
-from odradek.node.metadata.data_levels import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.queues.members import batched_heartbeat
 
 SESSION_S = 3
@@ -124,25 +122,6 @@ def test_the_members_of_a_batched_heartbeat_that_ends_go_after_their_sessions():
         for wait_s, left in (SESSION_S - 1.1, [1] * 5), (1.2, [1, 0, 0, 0, 0]), (SESSION_S, [0] * 5):
             stage.wait(wait_s)
             assert members(stage) == left
-
-
-@pytest.mark.ci
-def test_heartbeats_go_on_until_the_level_is_raised(requests, monkeypatch):
-    earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: QUEUES_LEVEL - 1}
-    monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
-    with listening(Stage(SETTINGS)) as stage:
-        client = consuming(stage, stage.node)
-        consuming(stage, stage.node).close()
-        stage.wait(SESSION_S + 1)
-        assert members(stage) == [1] * 5 and not requests["batched"]
-        update = {"feature": DATA_VERSION, "max_version_level": QUEUES_LEVEL, "upgrade_type": 1}
-        assert not stage.ask("UPDATE_FEATURES", feature_updates=[update], timeout_ms=3000).error_code
-        stage.wait(1)
-        requests.clear()
-        stage.wait(SESSION_S + 1)
-        assert members(stage) == [1] * 5 and not requests["heartbeats"]
-        client.publish("", QUEUES[0], b"task")
-        assert client.receive().body == b"task"
 
 
 def test_a_member_leaves_at_once_behind_more_changes_than_one_request_takes(monkeypatch):

@@ -10,7 +10,6 @@ from tests.sim.queues.ordered import Consumer, OrderedQueue
 from tests.sim.queues.receiving import ReceivingQueue
 from tests.sim.settings.stage import Stage
 
-from odradek.node.api.kafka.handlers import queue_counts
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.queues.admin import bulk_counting, plain_count, read_only_counting
 from odradek.node.queues.admin.actions import manage
@@ -26,7 +25,6 @@ from odradek.proto.kafka.codec import decode
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     CountQueuesRequest,
-    CountQueuesResponse,
     ManageSharePartitionRequest,
     ShareAction,
     ShareCounts,
@@ -446,7 +444,7 @@ def test_a_read_only_count_is_kept_until_a_whole_period_has_not_used_it():
 
 
 @pytest.mark.ci
-def test_old_slow_and_silent_leaders(requests, monkeypatch):
+def test_slow_and_silent_leaders(requests, monkeypatch):
     monkeypatch.setattr(leader_counts, "PARTITIONS_PER_REQUEST", 2)
     with listening(Stage(brokers=3, has_controller=False)) as stage:
         coordinator_id = stage.node.broker.node.coordinators.leader_of("any")
@@ -464,9 +462,6 @@ def test_old_slow_and_silent_leaders(requests, monkeypatch):
             ready = ready_of(stage, [f"amqp.{name}" for name in "abcd"])
             return ready, requests[CountQueuesRequest], requests[ManageSharePartitionRequest]
 
-        async def as_release_0_5(*_):
-            return CountQueuesResponse()
-
         async def stuck_at_b(
             shares, kept, group_id, state, read_only_count=read_only_counting.count_read_only
         ):
@@ -475,12 +470,6 @@ def test_old_slow_and_silent_leaders(requests, monkeypatch):
             return await read_only_count(shares, kept, group_id, state)
 
         assert listing() == ([1, 1, 1, 1], 3, 0)
-        with monkeypatch.context() as patch:
-            patch.setattr(queue_counts, "count_partitions", as_release_0_5)
-            assert listing() == ([1, 1, 1, 1], 2, 4)
-        with monkeypatch.context() as patch:
-            patch.setattr(leader_counts, "RULES_LEVEL", 1000)  # a peer may not know the request
-            assert listing() == ([1, 1, 1, 1], 1, 3)
         with monkeypatch.context() as patch:
             patch.setattr(read_only_counting, "count_read_only", stuck_at_b)
             assert listing() == ([1, 1, 1, 1], 3, 1)

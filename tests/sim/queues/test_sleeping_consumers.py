@@ -11,8 +11,6 @@ from tests.support.clients.kafka_messages import build
 
 from odradek.node.api.grpc.queues.queue_service import create_queue, receive
 from odradek.node.api.grpc.records.record_service import publish
-from odradek.node.controller import features
-from odradek.node.metadata.data_levels import DATA_VERSION, QUEUES_LEVEL
 from odradek.node.queues.consuming.remote_leader import RemoteLeader
 from odradek.node.queues.consuming.share_member import ShareMember
 from odradek.proto.kafka.messages.share import ShareFetchRequest, ShareFetchResponse
@@ -90,18 +88,11 @@ def demands(monkeypatch):
 
 
 @pytest.mark.ci
-def test_consumers_wake_after_the_level_is_raised_and_after_each_fault(monkeypatch, demands):
-    monkeypatch.setattr(
-        features, "BOOTSTRAP_LEVELS", features.BOOTSTRAP_LEVELS | {DATA_VERSION: QUEUES_LEVEL - 1}
-    )
+def test_consumers_wake_after_each_fault(demands):
     with listening(Stage({"min.insync.replicas": 1}, brokers=3)) as stage:
         leader = stage.node
         sleepers = Sleepers(stage)
-        sleepers.check_wake_up(b"before the level")
-
-        update = {"feature": DATA_VERSION, "max_version_level": QUEUES_LEVEL, "upgrade_type": 1}
-        assert not stage.ask("UPDATE_FEATURES", feature_updates=[update], timeout_ms=3000).error_code
-        sleepers.check_wake_up(b"at the level")
+        sleepers.check_wake_up(b"before any fault")
         stage.wait(3)
         demands.clear()
         stage.wait(35)

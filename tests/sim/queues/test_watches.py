@@ -72,10 +72,8 @@ def watchers(stage, queue):
     return len(stage.node.broker.node.shares.loaded(queue, (stage.topic_ids[queue], 0)).watchers)
 
 
-@pytest.mark.parametrize("way", ["local", "remote", "before the level"])
-def test_a_watch_sleeps_until_a_message_comes_and_wakes_once(stage, queue, requests, monkeypatch, way):
-    if way == "before the level":
-        monkeypatch.setattr(watches, "QUEUES_LEVEL", 1000)
+@pytest.mark.parametrize("way", ["local", "remote"])
+def test_a_watch_sleeps_until_a_message_comes_and_wakes_once(stage, queue, requests, way):
     node = stage.node if way == "local" else stage.other
     sleeper = Sleepers(stage, node, queue)
     cancelled = Sleepers(stage, node, queue)

@@ -181,11 +181,10 @@ class ClientTopology:
         durable: bool,
         exclusive: bool,
         auto_delete: bool,
-        prefix: str = "amq.gen-",
     ) -> tuple[DeclaredQueueRecord, int, int]:
-        """Return the queue, its ready messages and its consumers. Without a name, it gets one with `prefix`."""
+        """Return the queue, its ready messages and its consumers. Without a name, it gets a random one."""
         _check_name("queue", name)
-        name = name or self.new_name(prefix)
+        name = name or self.new_name("amq.gen-")
         asked = DeclaredQueueRecord(key=resource_name(self.vhost, name), vhost=self.vhost, name=name)
         asked.is_durable, asked.is_auto_delete = durable and not exclusive, auto_delete
         asked.owner = self.owner if exclusive else ""

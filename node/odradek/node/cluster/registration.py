@@ -6,7 +6,6 @@ from collections.abc import Callable, Sequence
 
 from odradek.node.config import NodeConfig
 from odradek.node.config.listeners import SECURITY_PROTOCOLS
-from odradek.node.metadata.data_levels import QUEUES_LEVEL
 from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.proto.kafka.messages.controller import BrokerRegistrationRequest
 
@@ -43,11 +42,9 @@ def registration_request(
 
 
 def may_link(current_image: Callable[[], MetadataImage], node_id: int, incarnation_id: bytes) -> bool:
-    """Whether other nodes accept a link from this one: all know OpenLink, and this run is a registered broker."""
-    image = current_image()
-    broker = image.brokers.get(node_id)
-    is_registered = broker is not None and broker.incarnation_id == incarnation_id
-    return is_registered and image.data_level >= QUEUES_LEVEL
+    """Whether other nodes accept a link from this one, because this run is a registered broker."""
+    broker = current_image().brokers.get(node_id)
+    return broker is not None and broker.incarnation_id == incarnation_id
 
 
 def absent_processes(config: NodeConfig, image: MetadataImage) -> list[int]:

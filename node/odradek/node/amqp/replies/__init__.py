@@ -5,7 +5,7 @@ because it gets only what is sent to that address. A reply is published to the d
 needs the permission that a queue of that name would need.
 
 `addresses` has the consumers of this node, and `forwarding` sends replies to other nodes. `api/amqp/reply_consumer`
-writes them to the client. Below `QUEUES_LEVEL`, a consumer gets an exclusive queue instead, as in release 0.4.0.
+writes them to the client.
 
 Source: RabbitMQ's guide "Direct Reply-To".
 """

@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, Final
 
 from odradek.node.amqp.messages import AmqpMessage
-from odradek.node.amqp.replies.forwarding import Reply, ReplyOutbox, ReplyOutcome, can_forward, is_live
+from odradek.node.amqp.replies.forwarding import Reply, ReplyOutbox, ReplyOutcome, is_live
 from odradek.node.calls.call import CallPorts
 from odradek.node.requests.router import after
 from odradek.node.runtime.memory_limit import MemoryClaim, MemoryLimit
@@ -16,7 +16,6 @@ from odradek.proto.kafka.messages.between_nodes import ForwardRepliesRequest, Fo
 
 REPLY_TO: Final = "amq.rabbitmq.reply-to"
 _ADDRESS: Final = re.compile(re.escape(REPLY_TO) + r"\.([0-9]{1,10})\.[\w-]{22}", re.ASCII)
-"""Matches an address. The exclusive queue that stands in below `QUEUES_LEVEL` has no node id in its name."""
 _PROBE_S: Final = 2.0
 
 
@@ -51,10 +50,6 @@ class ReplyAddresses:
         self._outboxes: dict[int, ReplyOutbox] = {}
         self._last_taken: dict[int, tuple[int, int]] = {}
         """For each other node, the broker epoch and the sequence number of its last request."""
-
-    @property
-    def is_in_use(self) -> bool:
-        return can_forward(self._ports.image())
 
     def open(self, vhost: str, address: str, deliver: Callable[[Reply], None]) -> None:
         assert node_of(address) == self._node_id, address

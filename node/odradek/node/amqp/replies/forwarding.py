@@ -14,8 +14,6 @@ from typing import Any, Final, NamedTuple
 
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.node.calls.call import CallPorts
-from odradek.node.metadata.data_levels import QUEUES_LEVEL
-from odradek.node.metadata.image import MetadataImage
 from odradek.node.requests.router import after
 from odradek.proto.kafka.messages.between_nodes import ForwardRepliesRequest
 
@@ -38,16 +36,12 @@ def size_of(reply: Reply) -> int:
     return len(reply.properties) + len(reply.body) + _REPLY_OVERHEAD_BYTES
 
 
-def can_forward(image: MetadataImage) -> bool:
-    return image.data_level >= QUEUES_LEVEL
-
-
 async def is_live(ports: CallPorts, node_id: int) -> bool:
     """Whether a node may have consumers of direct replies. One that is fenced closes its AMQP connections."""
 
     def seems_live() -> bool:
         broker = ports.image().brokers.get(node_id)
-        return broker is not None and not broker.fenced and can_forward(ports.image())
+        return broker is not None and not broker.fenced
 
     if not seems_live():
         await ports.router.catch_up()  # that node may know of a change that this one has yet to apply

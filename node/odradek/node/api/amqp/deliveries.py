@@ -104,8 +104,6 @@ class Deliveries:
         self.transaction: list[tuple[int, _Unacked, ConsumerAck]] | None = None
         self._consumers: dict[str, _Consuming] = {}
         self._replies: ReplyConsumer | None = None
-        self._reply_tag: str | None = None
-        """Below `QUEUES_LEVEL`, the tag of the consumer whose hidden queue gets the direct replies."""
         self._unacked: Final[dict[int, _Unacked]] = {}
         self._timeouts: ConsumerTimeouts | None = None
         """None until a message has a consumer timeout."""
@@ -131,10 +129,7 @@ class Deliveries:
     @property
     def reply_address(self) -> str | None:
         """The name under which replies reach this channel's consumer of `amq.rabbitmq.reply-to`."""
-        if self._replies is not None:
-            return self._replies.address
-        found = self._consumers.get(self._reply_tag or "")
-        return None if found is None else found.membership.queue.name
+        return None if self._replies is None else self._replies.address
 
     # -- consumers
 
@@ -161,14 +156,15 @@ class Deliveries:
         if self._link.consumer_count >= CONSUMERS_MAX:
             raise AmqpError(ReplyCode.NOT_ALLOWED, f"a connection may have {CONSUMERS_MAX} consumers")
         if method.queue == REPLY_TO:
-            await self._consume_replies(method)
+            self._consume_replies(method)
         else:
-            await self._consume(self._queue_for(method), method)
+            await self._consume(method)
         if not method.nowait:
             self._reply(Basic.ConsumeOk, tag)
 
-    async def _consume(self, queue: DeclaredQueueRecord, method: Any) -> None:
+    async def _consume(self, method: Any) -> None:
         topology = self._topology
+        queue = topology.queue("basic.consume", Operation.READ, self._queue_name(method.queue))
         asked = arguments.of_consumer(
             method.arguments, f"a consumer of {named('queue', queue.name, queue.vhost)}"
         )
@@ -205,19 +201,12 @@ class Deliveries:
         # The permissions may have changed meanwhile.
         self._topology.check_readable("basic.consume", membership.queue, membership.topics)
 
-    async def _consume_replies(self, method: Any) -> None:
-        if self.reply_address is not None:
+    def _consume_replies(self, method: Any) -> None:
+        if self._replies is not None:
             raise precondition_failed("reply consumer already set")
         if not method.no_ack:
             raise precondition_failed("reply consumer cannot acknowledge")
-        if self._link.service.replies.is_in_use:
-            self._replies = ReplyConsumer(self._link, self._number, method.consumer_tag, self._next_tag)
-            return
-        self._reply_tag = method.consumer_tag
-        queue, _, _ = await self._topology.declare_queue(
-            "", {}, durable=False, exclusive=True, auto_delete=True, prefix=f"{REPLY_TO}."
-        )
-        await self._consume(queue, method)
+        self._replies = ReplyConsumer(self._link, self._number, method.consumer_tag, self._next_tag)
 
     def _is_of_replies(self, consumer_tag: str) -> bool:
         return self._replies is not None and self._replies.tag == consumer_tag
@@ -230,12 +219,6 @@ class Deliveries:
     def _next_tag(self) -> int:
         self._last_tag += 1
         return self._last_tag
-
-    def _queue_for(self, method: Any) -> DeclaredQueueRecord:
-        queue = self._topology.queue("basic.consume", Operation.READ, self._queue_name(method.queue))
-        if method.consumer_tag == self._reply_tag:
-            self._reply_tag = None
-        return queue
 
     def _takes_deliveries(self, membership: QueueMembership) -> bool:
         return membership.is_admitted() and self._link.takes_deliveries() and not self._is_stopped

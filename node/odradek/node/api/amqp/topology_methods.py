@@ -12,7 +12,6 @@ from odradek.node.api.amqp.frames import method_frame
 from odradek.node.api.amqp.link import ClientLink
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord
 from odradek.node.requests.api import Operation
-from odradek.proto.amqp.names import resource_name
 
 Exchange, Queue = commands.Exchange, commands.Queue
 
@@ -57,7 +56,7 @@ class TopologyMethods:
     async def queue_declare(self, method: Any) -> None:
         topology, name = self._topology, method.queue
         if name.startswith(REPLY_TO):  # a server asks so whether the client of a request is still there
-            if name != REPLY_TO and not await self._has_reply_consumer(name):
+            if name != REPLY_TO and not await self._link.service.replies.has_consumer(topology.vhost, name):
                 raise not_found("queue", name, topology.vhost)
             self._reply(method, Queue.DeclareOk, name, 0, 1)
             return
@@ -74,11 +73,6 @@ class TopologyMethods:
             )
         self._last_queue = queue.name
         self._reply(method, Queue.DeclareOk, queue.name, messages, consumers)
-
-    async def _has_reply_consumer(self, name: str) -> bool:
-        vhost = self._topology.vhost
-        has_queue = resource_name(vhost, name) in self._link.node.image.declared_queues
-        return has_queue or await self._link.service.replies.has_consumer(vhost, name)
 
     async def queue_bind(self, method: Any) -> None:
         asked = AmqpBindingRecord(source=method.exchange, destination=self.queue_name(method.queue))

@@ -47,7 +47,7 @@ _PRODUCE = int(ApiKey.PRODUCE)
 _PRODUCE_IN_FLIGHT_MAX = 128
 _FROM_A_NODE = len(CLIENT_ID).to_bytes(2) + CLIENT_ID.encode()
 _MOSTLY_BYTES = frozenset((ApiKey.PRODUCE, ApiKey.JOIN_GROUP, ApiKey.SYNC_GROUP, ApiKey.ENVELOPE))
-_FREQUENT = frozenset((ApiKey.UPDATE_SHARE_STATE, ApiKey.RECEIVE_RECORDS, ApiKey.CHANGE_IN_FLIGHT))
+_FREQUENT = frozenset((ApiKey.RECEIVE_RECORDS, ApiKey.CHANGE_IN_FLIGHT))
 """Besides the APIs that have a fast path."""
 _DECODED_BYTES_PER_BYTE = 24
 """A partition has about 30 bytes in a request, and about 700 in the objects of the request and its response."""

@@ -31,7 +31,7 @@ def update_share_states(
 
 
 async def update_share_state(shard: Shard, request: UpdateShareStateRequest) -> UpdateShareStateResponse:
-    """Serve the request of one group, which a node sends below `QUEUES_LEVEL`."""
+    """Serve the request of one group, with which a node of 0.6.0 hands over a single share partition."""
     answer = update_share_states(shard, [request])
     response = await (answer.wait() if isinstance(answer, Deferred) else answer)
     if response.error_code:

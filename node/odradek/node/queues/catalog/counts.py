@@ -4,7 +4,7 @@ A listing does not count as a use of a queue, and waits for no node that is down
 queues.
 
 `bulk_counts` asks for hundreds of queues with one request, and loads none. Aliases have no leader of their own, so they
-are counted one by one. So are all queues of a cluster below `RULES_LEVEL`, whose nodes may not know that request.
+are counted one by one.
 """
 
 from __future__ import annotations
@@ -19,7 +19,6 @@ from odradek.common.slices import Steps
 from odradek.node.calls.call import CallPorts, ClientCall
 from odradek.node.calls.leader_offsets import look_up
 from odradek.node.metadata.amqp_tables import DeclaredQueueRecord
-from odradek.node.metadata.data_levels import RULES_LEVEL
 from odradek.node.queues.catalog.bulk_counts import ANSWER_S, LISTING_S, BulkCount, count_in_bulk
 from odradek.node.queues.catalog.publish_rates import PublishRates
 from odradek.node.queues.errors import QueueError
@@ -44,7 +43,7 @@ class QueueNumbers(NamedTuple):
     """Not due yet, such as Celery's countdown tasks."""
     consumers: int
     published: int | None = None
-    """How many messages it has ever had. For an alias, those of its topics. Otherwise unknown if counted one by one."""
+    """How many messages it has ever had. For an alias, those of its topics."""
     publish_rate: float | None = None
     """In messages per second. Unknown until this node has counted it before (`publish_rates`)."""
     native_topics: Sequence[str] = ()
@@ -91,9 +90,6 @@ class QueueCounter:
 
     async def _count_anew(self, queues: list[DeclaredQueueRecord]) -> Listing:
         listing: Listing = dict.fromkeys(one.key for one in queues)
-        if not self._may_count_in_bulk():
-            await self._count_one_by_one(queues, listing)
-            return listing
         aliases = [one for one in queues if one.target_topic]
         keys = [one.key for one in queues if not one.target_topic]
         counts, _ = await asyncio.gather(
@@ -101,12 +97,6 @@ class QueueCounter:
         )
         await slices.run(self._fill_in(counts, listing))
         return listing
-
-    def _may_count_in_bulk(self) -> bool:
-        image = self._ports.image()
-        if image.data_level >= RULES_LEVEL:
-            return True
-        return {*image.brokers, *self._ports.coordinators.leaders()} == {self._node_id}
 
     def _fill_in(self, counts: list[BulkCount], listing: Listing) -> Steps[None]:
         now_s = after(0)

@@ -1,8 +1,7 @@
 """Asks leaders for the `ShareCounts` of share partitions, on behalf of the groups' coordinator.
 
 For a listing, a leader gets hundreds of stored states in one request, and counts them without loading the queues
-(`admin/read_only_counting`). Each partition that is left gets a request of its own, which loads it. So do all
-partitions of a leader from before 0.6.0.
+(`admin/read_only_counting`). Each partition that is left gets a request of its own, which loads it.
 """
 
 from __future__ import annotations
@@ -14,8 +13,6 @@ from typing import Final, NamedTuple
 
 from odradek.common import slices
 from odradek.common.slices import Steps
-from odradek.node.metadata.data_levels import RULES_LEVEL
-from odradek.node.metadata.image import MetadataImage
 from odradek.node.queues.state.counts import SPANS_AT_ONCE_MAX
 from odradek.node.requests.router import Router, after
 from odradek.proto.kafka.errors import ErrorCode
@@ -52,19 +49,16 @@ class AskedPartition(NamedTuple):
 
 async def count_at_leaders(
     router: Router,
-    image: MetadataImage,
-    node_id: int,
     by_leader: Mapping[int, list[AskedPartition]],
     *,
     is_listing: bool,
 ) -> None:
     """Ask all leaders at once, and each until it fails to answer."""
     deadline = after(LEADERS_TIMEOUT_S)
-    all_know_request = image.data_level >= RULES_LEVEL
 
     async def ask(leader: int, partitions: list[AskedPartition]) -> None:
         waiting = deque(partitions)
-        if is_listing and (all_know_request or leader == node_id):
+        if is_listing:
             waiting = await _ask_in_bulk(router, leader, waiting, deadline)
         askers = range(min(len(waiting), _REQUESTS_PER_LEADER))
         await asyncio.gather(*(_ask_one_by_one(router, waiting, deadline) for _ in askers))

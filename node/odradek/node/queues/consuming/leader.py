@@ -32,7 +32,7 @@ DONE: Final = LeaderResult(ErrorCode.NONE)
 
 
 class Demand(NamedTuple):
-    """What an acquisition asks for. With `most` 0 it only waits until messages are ready, and gives up its turn."""
+    """What an acquisition asks for. With `most` 0 it only ends the member's wait, and gives up its turn."""
 
     partitions: Sequence[PartitionId]
     most: int
@@ -70,7 +70,7 @@ class AcquiredPart(NamedTuple):
     """Record batches, which may also have records outside of `ranges`."""
     ranges: list[AcquiredRange]
     lock_epoch: int
-    """The leader epoch of the locks. -1 from a leader of an early release."""
+    """The leader epoch of the locks."""
     risk: int
     maybe_delivered_end: int
     """A consumer may have had the messages below this offset, whatever their delivery count."""

@@ -9,7 +9,6 @@ from typing import Final
 
 from odradek.common.slices import UNPAUSED_STEPS, run_if_long
 from odradek.node.metadata.amqp_tables import DeclaredQueueRecord
-from odradek.node.metadata.data_levels import QUEUES_LEVEL
 from odradek.node.queues.consuming.consumer import Delivery
 from odradek.node.queues.consuming.leader import Demand
 from odradek.node.queues.consuming.leaders import NO_LEADER
@@ -41,18 +40,12 @@ async def get_one(
     """Call `deliver` with the next message, or return False if the queue is empty. Raises QueueError.
 
     That takes one call to each leader. After a failure the catalog counts the queue first, because that waits for a
-    leader and names the error. Below `QUEUES_LEVEL` it always does, because a leader may be unable to count."""
+    leader and names the error."""
     await service.caught_up(queue)
     get = _SingleGet(deliver)
     give_up_s = after(_TIMEOUT_S)
     pause_s = _PAUSE_MIN_S
-    must_count = service.ports.image().data_level < QUEUES_LEVEL
     while True:
-        if must_count:
-            counts = await service.catalog.count(queue, is_use=True)
-            if not counts.by_state.ready:
-                return False
-            get.counted = counts.ready
         subscription = service.subscription(service.catalog.as_declared_now(queue), topics)
         outcome = await get.attempt(service, subscription)
         if outcome is not _Outcome.UNKNOWN:
@@ -61,7 +54,10 @@ async def get_one(
             raise unavailable(f"the queue '{queue.name}' has messages, but none could be delivered")
         await asyncio.sleep(pause_s)
         pause_s = min(2 * pause_s, _PAUSE_MAX_S)
-        must_count = True
+        counts = await service.catalog.count(queue, is_use=True)
+        if not counts.by_state.ready:
+            return False
+        get.counted = counts.ready
 
 
 class _SingleGet:

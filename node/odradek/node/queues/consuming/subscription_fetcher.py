@@ -6,7 +6,7 @@ How it waits depends on where the leader is:
 |--------------------------|-----------------------------------------------------------------------------------------|
 | in this process          | an acquisition without a deadline, parked at the share partition                        |
 | elsewhere, busy queue    | an acquisition that the leader parks for `_BUSY_MS`                                     |
-| elsewhere, quiet queue   | a watch (`watches`), or a long poll while the cluster is too old for watches            |
+| elsewhere, quiet queue   | a watch (`watches`)                                                                     |
 
 An acquisition that waits reserves no credit, because another queue or leader may have messages first. A message that
 then finds no consumer is put back, which counts as no delivery. While a leader has a backlog, acquisitions reserve
@@ -30,7 +30,7 @@ from functools import partial
 from typing import Final, Protocol
 
 from odradek.common.slices import Steps, begin
-from odradek.node.calls.consuming import RECORD_COPIES, WAIT_MS
+from odradek.node.calls.consuming import RECORD_COPIES
 from odradek.node.queues.consuming.ack_buffer import AckBuffer
 from odradek.node.queues.consuming.consumer import Delivery, SubscribedConsumer
 from odradek.node.queues.consuming.dispatcher import MessageDispatcher, ReservedCredit
@@ -276,8 +276,6 @@ class SubscriptionFetcher:
             return 0
         if self._node_id == self._subscription.leaders.own_id:
             return FOREVER_MS
-        if not self._subscription.watches.allows_several(self._node_id):
-            return WAIT_MS
         return _BUSY_MS if self._is_busy else 0
 
     # -- the response
@@ -320,7 +318,7 @@ class SubscriptionFetcher:
             self._ask()
         elif demand.is_undivided and self._should_gather_credit(demand, len(deliveries)):
             self._ask_after(_GATHER_S)
-        elif self._is_busy or demand.wait_ms > _BUSY_MS or not self.partitions or self._priority is None:
+        elif self._is_busy or demand.wait_ms == FOREVER_MS or not self.partitions or self._priority is None:
             self._ask_soon()
         else:
             self._sleep()

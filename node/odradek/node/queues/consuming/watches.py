@@ -23,11 +23,8 @@ from itertools import count
 from typing import Final
 
 from odradek.common.slices import UNPAUSED_STEPS, Limiter, Steps, begin
-from odradek.node.calls.consuming import REQUEST_TIMEOUT_S, WAIT_MS
-from odradek.node.metadata.data_levels import QUEUES_LEVEL
+from odradek.node.calls.consuming import REQUEST_TIMEOUT_S
 from odradek.node.metadata.delta import MetadataDelta
-from odradek.node.queues.consuming.leader import Demand
-from odradek.node.queues.consuming.remote_leader import RemoteLeader
 from odradek.node.queues.consuming.share_member import ShareMember
 from odradek.node.queues.leader.ownership import PartitionId
 from odradek.node.queues.leader.ports import SharePorts
@@ -130,16 +127,9 @@ class Watches:
             watch.wake(ErrorCode.NOT_LEADER_OR_FOLLOWER)
         elif leader == self._node_id:
             self._set_locally(watch)
-        elif self.allows_several(leader):
-            self._set_remotely(watch)
         else:
-            self._set_as_share_fetch(watch)
+            self._set_remotely(watch)
         return watch
-
-    def allows_several(self, leader: int) -> bool:
-        """Whether a member may have several watches at a leader. Otherwise each of its requests there wakes its one."""
-        level = self._shares.ports.image().data_level
-        return leader == self._node_id or level >= QUEUES_LEVEL
 
     def _set_locally(self, watch: Watch) -> None:
         local = PartitionsWatch(self._shares, watch.member.member_id, watch.risk_filter, watch.wake)
@@ -153,13 +143,6 @@ class Watches:
             self._remotes[watch.leader] = remote
         watch.withdraw = partial(remote.remove, watch.watch_id)
         remote.add(watch)
-
-    def _set_as_share_fetch(self, watch: Watch) -> None:
-        """Wait at a leader that may not know WatchQueues. A ShareFetch for no records is answered when it has some."""
-        demand = Demand(watch.partitions, most=0, max_bytes=1, wait_ms=WAIT_MS, risk_filter=watch.risk_filter)
-        answer = RemoteLeader(watch.member, watch.leader).acquire(demand)
-        watch.withdraw = answer.abandon
-        answer.then(lambda acquired: watch.wake(acquired.result.error))
 
     def forget(self, watch: Watch) -> None:
         topic_ids = dict(watch.partitions).keys()  # each topic once

@@ -112,7 +112,7 @@ class WorkerFetcher:
 
     def follow(self, by_leader: dict[int, list[PartitionId]]) -> None:
         """Fetch these partitions from now on."""
-        wanted = dict.fromkeys(self._split(by_leader))
+        wanted = dict.fromkeys(_split(by_leader))
         kept = []
         for source in self._sources:
             if (source.leader, source.partitions) in wanted:
@@ -124,14 +124,6 @@ class WorkerFetcher:
         for source, acquisition in self._acquisitions.items():
             if source.leader not in by_leader:
                 acquisition.give_up_soon()
-
-    def _split(
-        self, by_leader: dict[int, list[PartitionId]]
-    ) -> Iterator[tuple[int, tuple[PartitionId, ...]]]:
-        for leader, partitions in by_leader.items():
-            size = SOURCE_PARTITIONS_MAX if self._watches.allows_several(leader) else len(partitions)
-            for first in range(0, len(partitions), size):
-                yield leader, tuple(partitions[first : first + size])
 
     # -- asking
 
@@ -279,6 +271,12 @@ class WorkerFetcher:
         for pause in self._pauses.values():
             pause.cancel()
         self._pauses.clear()
+
+
+def _split(by_leader: dict[int, list[PartitionId]]) -> Iterator[tuple[int, tuple[PartitionId, ...]]]:
+    for leader, partitions in by_leader.items():
+        for first in range(0, len(partitions), SOURCE_PARTITIONS_MAX):
+            yield leader, tuple(partitions[first : first + SOURCE_PARTITIONS_MAX])
 
 
 def _is_lasting(error: ErrorCode) -> bool:

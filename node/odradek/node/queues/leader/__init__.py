@@ -15,8 +15,8 @@ AMQP consumers of a queue at one node) or a worker (one gRPC client).
   `ordering` looks ahead for an ordered queue, with `key_reader`.
 * The coordinator: `ownership` decides which update it is sent, `shard_writer` sends those of all queues of a shard, and
   `loading` builds a queue from its stored state. `handover` passes the locks on at a planned change of leader.
-  `store` connects a group's partitions to their writer. `state_requests` sends the writer's requests, and
-  `request_batcher` those of handovers.
+  `store` connects a group's partitions to their writer. `request_batcher` sends the requests of handovers, and
+  `update_sizes` limits both kinds of request.
 * The node: `ports` lists what a partition needs from it, and `wakeups` waits for its wall clock and for its lease from
   the controller, without which it delivers nothing.
 """

@@ -2,7 +2,7 @@
 
 A fetch is answered as soon as they are stored and it has acquired a record. `MaxRecords` is for the whole request, and
 the partitions take turns at being first. A hosted member's fetch (`is_unordered`) with `MaxRecords` 0 acquires nothing:
-it waits until there is something to acquire, so that a consumer with a small credit can wait at several leaders.
+it ends the wait of the member's previous fetch, gives up the member's turn, and is answered at once.
 
 A Kafka client cannot reclaim its locks from a new leader, which would give an ordered queue's records to another member
 while the client still processes them. So it gets such records only when their locks are stored.
@@ -52,8 +52,6 @@ class SharePartitionResult:
 
     failure: ShareError | None = None
     acknowledge_failure: ShareError | None = None
-    has_records = False
-    """The result of a fetch for no records: whether there is something to acquire."""
     lock_epoch = -1
     """The leader epoch in which a hosted member has acquired its records."""
 
@@ -402,8 +400,7 @@ class ShareRequest:
         elif self._session is None:
             is_answer = True
         else:
-            takes_empty_answer = request.min_bytes <= 0 and request.max_records > 0
-            may_park = now_ms < deadline_ms and not takes_empty_answer
+            may_park = now_ms < deadline_ms and request.min_bytes > 0 and request.max_records > 0
             if self.results and any(map(self._ends_wait, self.results.values())):
                 may_park = False
             is_answer = self._acquire(self._sources, now_ms, skips_empty=may_park) or not may_park
@@ -413,8 +410,7 @@ class ShareRequest:
         if not self._is_parked:
             self._is_parked = True
             for partition in self._sources:
-                waiters = partition.fetches if request.max_records > 0 else partition.watchers
-                waiters[self] = None
+                partition.fetches[self] = None
         if request.max_wait_ms != FOREVER_MS:
             shares.deadlines.add(self._fetch, deadline_ms)
             shares.timer.schedule(deadline_ms)
@@ -469,7 +465,7 @@ class ShareRequest:
                 continue
             try:
                 if request.max_records <= 0:
-                    is_answer |= self._watch(partition, session, now_ms, risk_max)
+                    _acquire_nothing(partition, session.member_id, now_ms, risk_max)
                     continue
                 acquired = self._acquire_in(partition, session, most, room, now_ms, is_first, risk_max)
             except ShareError as failure:
@@ -539,14 +535,6 @@ class ShareRequest:
             return False
         return priorities.is_outranked(partition, session, self._shares.sessions, now_ms)
 
-    def _watch(self, partition: SharePartition, session: ShareSession, now_ms: int, risk_max: int) -> bool:
-        """Note in the response if a partition has records, and return whether it has. Raises ShareError."""
-        has_records = acquiring.has_records(partition, session.member_id, now_ms, risk_max)
-        acquiring.pass_turn(partition, session.member_id)
-        if has_records:
-            self._result(partition.key).has_records = True
-        return has_records
-
     def _on_failure(self, partition: SharePartition, failure: ShareError) -> bool:
         """Stop waiting at a partition that has failed, and return whether that ends the whole wait."""
         result = self._result(partition.key)
@@ -608,16 +596,20 @@ class ShareRequest:
         self._finish()
 
 
+def _acquire_nothing(partition: SharePartition, member_id: str, now_ms: int, risk_max: int) -> None:
+    """Serve a fetch for no records. Raises ShareError."""
+    acquiring.has_records(partition, member_id, now_ms, risk_max)  # ends back-offs, for a count that follows
+    acquiring.pass_turn(partition, member_id)
+
+
 def _line_up_watches(partition: SharePartition, member_id: str) -> None:
     """Move the watches of sleeping workers into the line of `fetches`, after a Kafka client or a subscription acquired.
 
-    These two kinds of member are always in that line, and would leave the workers nothing. A ShareFetch for no records
-    stays among the watchers, because only a watch keeps a turn for its member."""
+    These two kinds of member are always in that line, and would leave the workers nothing."""
     if acquiring.is_worker(partition, member_id):
         return
-    watches = [one for one in partition.watchers if not isinstance(one, ShareRequest)]
-    for watch in watches:
-        partition.fetches[watch] = partition.watchers.pop(watch)
+    partition.fetches.update(partition.watchers)
+    partition.watchers.clear()
 
 
 def _check_opening(request: ShareFetchRequest | ShareAcknowledgeRequest, is_fetch: bool) -> None:

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.leader.ports import SharePorts
 from odradek.node.queues.leader.request_batcher import RequestBatcher
-from odradek.node.queues.leader.state_requests import REQUEST_SIZE_MAX, may_combine_groups, size_of
+from odradek.node.queues.leader.update_sizes import REQUEST_SIZE_MAX, size_of
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.queues.state.queue import ShareQueue
 from odradek.node.requests.router import after
@@ -33,11 +33,9 @@ from odradek.proto.kafka.messages.between_nodes import (
     SharePartitionUpdate,
     ShareUpdateKind,
     UpdateShareStateRequest,
-    UpdateShareStateResponse,
     UpdateShareStatesRequest,
     UpdateShareStatesResponse,
 )
-from odradek.proto.kafka.schema import Request
 
 _DEAD_LETTERS_S: Final = 1.0
 """How long the last write waits for dead letters. The next leader waits longer for the write."""
@@ -121,8 +119,7 @@ class Handovers:
     def _line_up(self, group_id: str, updates: list[SharePartitionUpdate]) -> asyncio.Future[None]:
         shard = self._ports.coordinators.shard(group_id)
         request = UpdateShareStateRequest(group_id=group_id, updates=updates)
-        size_max = REQUEST_SIZE_MAX if may_combine_groups(self._ports) else 0
-        return self._writing.add(shard.index, request, sum(map(size_of, updates)), size_max)
+        return self._writing.add(shard.index, request, sum(map(size_of, updates)), REQUEST_SIZE_MAX)
 
     def _on_written(self, key: _Key, write: asyncio.Future[None]) -> None:
         if self._writes.get(key) is write:
@@ -157,9 +154,8 @@ class Handovers:
         if not self._has_running_predecessor(partition):
             return
         asked = HandedPartition(group_id=group_id, topic_id=partition.topic_id, partition=partition.index)
-        asks_max = _ASKS_MAX if may_combine_groups(self._ports) else 1
         source = _AskedNode(partition.replica.predecessor, self._ports.coordinators.shard(group_id).index)
-        await asyncio.wait([self._asking.add(source, asked, 1, asks_max)])
+        await asyncio.wait([self._asking.add(source, asked, 1, _ASKS_MAX)])
 
     def _has_running_predecessor(self, partition: LocalPartition) -> bool:
         replica = partition.replica
@@ -171,10 +167,9 @@ class Handovers:
 
 async def _send_writes(
     ports: SharePorts, shard_index: int, groups: list[UpdateShareStateRequest], deadline: float
-) -> UpdateShareStateResponse | UpdateShareStatesResponse:
+) -> UpdateShareStatesResponse:
     """Send last writes to the leader of their shard, which the router finds by the first group."""
-    request: Request[UpdateShareStateResponse | UpdateShareStatesResponse]
-    request = groups[0] if len(groups) == 1 else UpdateShareStatesRequest(groups=groups)
+    request = UpdateShareStatesRequest(groups=groups)
     return await ports.router.send(ports.router.own, request, deadline)
 
 

@@ -39,7 +39,6 @@ from typing import Final, NamedTuple, Protocol
 from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.groups.share.updates import is_owner_now
-from odradek.node.metadata.data_levels import DELIVERY_BOUND_LEVEL
 from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.partition.waiters import APPENDED
@@ -306,8 +305,7 @@ class SharePartition:
         # A handover clears `has_hosted_members` although the consumers remain, and `hosted.on_loaded` overwrites it.
         awaits_consumers = queue.progress.has_hosted_members or self._follows_recent_leader()
         self.hosted.on_loaded(queue, self.partition.replica.log_end_offset)
-        # A leader of release 0.4.0 may deliver beyond a stored delivery bound, without a write that removes it.
-        if self.settings.kind.flags_redeliveries and ports.image().data_level >= DELIVERY_BOUND_LEVEL:
+        if self.settings.kind.flags_redeliveries:
             self.ownership.delivery_bound = DeliveryBound(queue)
         queue.release_gone(partial(has_ended_with_node, ports.image()), ports.wall_ms())
         self.hosted.restart_locks(queue, self.lock_timer.monotonic_ms())

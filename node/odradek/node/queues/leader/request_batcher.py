@@ -11,11 +11,7 @@ from dataclasses import dataclass
 from typing import Final, Generic, TypeVar
 
 from odradek.node.requests.router import after
-from odradek.proto.kafka.messages.between_nodes import (
-    ManageSharePartitionResponse,
-    UpdateShareStateResponse,
-    UpdateShareStatesResponse,
-)
+from odradek.proto.kafka.messages.between_nodes import ManageSharePartitionResponse, UpdateShareStatesResponse
 
 D = TypeVar("D")
 T = TypeVar("T")
@@ -25,7 +21,7 @@ _PERIOD_S: Final = 2.0
 _PERIODS_MAX: Final = 5
 _IN_FLIGHT_MAX: Final = 32
 
-_Response = ManageSharePartitionResponse | UpdateShareStateResponse | UpdateShareStatesResponse
+_Response = ManageSharePartitionResponse | UpdateShareStatesResponse
 
 
 @dataclass(slots=True)

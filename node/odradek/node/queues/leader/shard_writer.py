@@ -22,7 +22,7 @@ from odradek.node.coordinator.runtime import Shard
 from odradek.node.groups.share.updates import write_at_once
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.queues.leader.ports import SharePorts
-from odradek.node.queues.leader.state_requests import REQUEST_SIZE_MAX, ask_coordinator, size_of
+from odradek.node.queues.leader.update_sizes import REQUEST_SIZE_MAX, size_of
 from odradek.node.queues.state.acknowledgements import ShareError
 from odradek.node.requests.router import PAUSE_MS_MAX, PAUSE_MS_MIN, NoAnswerError
 from odradek.proto.kafka.errors import ErrorCode
@@ -31,6 +31,7 @@ from odradek.proto.kafka.messages.between_nodes import (
     ShareUpdateKind,
     UpdateShareStateRequest,
     UpdateShareStateResponse,
+    UpdateShareStatesRequest,
     UpdateShareStatesResponse,
 )
 
@@ -147,7 +148,8 @@ class ShardWriter:
         sent = self._sent
         try:
             if not write_at_once(self._shard, requests, self._on_response):
-                asking = ask_coordinator(self._ports, requests, deadline)
+                router = self._ports.router
+                asking = router.attempt(router.own, UpdateShareStatesRequest(groups=requests), deadline)
                 self._asking = asyncio.create_task(asking)
                 self._asking.add_done_callback(self._on_asked)
         except Exception as bug:

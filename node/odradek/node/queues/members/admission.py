@@ -19,8 +19,7 @@ from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.groups.share.single_active import Activation
 from odradek.node.metadata.amqp_tables import DeclaredQueueRecord
 from odradek.node.metadata.image import ResourceType
-from odradek.node.metadata.node_bound import EXCLUSIVE, conflicting_members, has_ended_with_node
-from odradek.node.queues.catalog.catalog import QueueCatalog
+from odradek.node.metadata.node_bound import EXCLUSIVE, has_ended_with_node
 from odradek.node.queues.consuming.consumer import SubscribedConsumer
 from odradek.node.queues.consuming.subscription import QueueSubscription
 from odradek.node.queues.errors import ErrorKind, QueueError, named, not_found, refused, unavailable
@@ -93,12 +92,9 @@ class QueueMembership:
         """Whether `is_admitted` has said no since the consumer was last woken."""
         member_id = service.new_id() + (EXCLUSIVE if is_exclusive else "")
         batcher = service.heartbeats.of(queue.group)
-        check_join = None
-        if not batcher.is_in_use:
-            check_join = partial(_check_for_conflicts, service.catalog, queue, member_id)
         # In the node's name, or a consumer that has lost its permission could not leave.
         as_node = replace(context, is_node=True)
-        self._member = QueueMember(batcher, as_node, queue.group, member_id, topics, check_join)
+        self._member = QueueMember(batcher, as_node, queue.group, member_id, topics)
         if options.is_single_active:
             activation = Activation.DISPLACES if options.is_quorum else Activation.WAITS
             self._member.single_active = SingleActiveState(activation, priority)
@@ -269,16 +265,3 @@ class QueueMembership:
 
 def _in_exclusive_use(queue: DeclaredQueueRecord) -> QueueError:
     return QueueError(ErrorKind.IN_USE, f"{named(queue)} in exclusive use")
-
-
-async def _check_for_conflicts(
-    catalog: QueueCatalog, queue: DeclaredQueueRecord, member_id: str
-) -> ErrorCode:
-    """Refuse a member that conflicts with an exclusive consumer, because a coordinator of 0.4.0 admits everyone.
-
-    Each member joins before it checks, so at least one of two sees the other."""
-    try:
-        members = await catalog.consumers(queue)
-    except QueueError:
-        return ErrorCode.COORDINATOR_NOT_AVAILABLE
-    return ErrorCode.UNRELEASED_INSTANCE_ID if conflicting_members(member_id, members) else ErrorCode.NONE

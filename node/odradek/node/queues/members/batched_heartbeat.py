@@ -3,9 +3,6 @@
 A request names only the groups whose members have changed since the last one, and the members that leave. The response
 reports the groups that have changed at the coordinator (`groups/share/member_lists`). So while nothing changes, both
 are empty, however many members there are. After a failure or a change of the coordinator, all are listed again.
-
-Below `QUEUES_LEVEL` a coordinator may not know the request. Members then send their own heartbeats, and the batcher
-only sends their leaves, as heartbeats too.
 """
 
 from __future__ import annotations
@@ -17,29 +14,24 @@ from typing import Final, NamedTuple, Protocol
 
 from odradek.node.calls.call import CallPorts
 from odradek.node.calls.consuming import REQUEST_TIMEOUT_S
-from odradek.node.metadata.data_levels import QUEUES_LEVEL
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import MetadataImage, ResourceType
-from odradek.node.requests.context import RequestContext
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     BatchedShareHeartbeatRequest,
     BatchedShareHeartbeatResponse,
 )
-from odradek.proto.kafka.messages.share import ShareGroupHeartbeatRequest
 
 RETRY_PAUSE_S: Final = 0.5
 ITEMS_PER_REQUEST: Final = 100
 """The most groups, and the most leaves, in one request. The coordinator handles it without a pause."""
 _HEARTBEATS_AT_ONCE: Final = 8
-_LEAVE: Final = -1
 
 
 class ListedMember(Protocol):
     """A member as its batcher sees it, which `member` implements."""
 
-    context: RequestContext
     group_id: str
     member_id: str
 
@@ -81,11 +73,6 @@ class HeartbeatBatcher:
         self._sending: asyncio.Task[None] | None = None
         self._is_stopped = False
 
-    @property
-    def is_in_use(self) -> bool:
-        """Whether all coordinators know BatchedShareHeartbeat."""
-        return self.image().data_level >= QUEUES_LEVEL
-
     # -- the members' calls
 
     def add(self, member: ListedMember) -> None:
@@ -106,7 +93,7 @@ class HeartbeatBatcher:
 
     def send_every(self, interval_s: float) -> None:
         """Send requests at least so often, for as long as there are members."""
-        if self.is_in_use and (self._interval_s is None or interval_s < self._interval_s):
+        if self._interval_s is None or interval_s < self._interval_s:
             self._interval_s = interval_s
             self._send_within(interval_s)
 
@@ -147,11 +134,7 @@ class HeartbeatBatcher:
         self._sending = self.loop.create_task(self._send())
 
     async def _send(self) -> None:
-        leaves = self._leaves[:ITEMS_PER_REQUEST]
-        if self.is_in_use:
-            pause_s = await self._send_batched(leaves)
-        else:
-            pause_s = await self._send_last_heartbeats(leaves[:_HEARTBEATS_AT_ONCE])
+        pause_s = await self._send_request()
         self._sending = None
         if pause_s is not None:
             self._send_within(pause_s)
@@ -163,8 +146,9 @@ class HeartbeatBatcher:
             self._is_known = False
             self._interval_s = None
 
-    async def _send_batched(self, leaves: list[Leave]) -> float | None:
+    async def _send_request(self) -> float | None:
         """Send one request. Return the pause before the next one, if this one has left something to do."""
+        leaves = self._leaves[:ITEMS_PER_REQUEST]
         request = self._request(leaves)
         is_complete = not self._changed
         sent_s = after(0)
@@ -201,21 +185,6 @@ class HeartbeatBatcher:
             member = leave.member
             request.leaves.append(request.Leave(group_id=member.group_id, member_id=member.member_id))
         return request
-
-    async def _send_last_heartbeats(self, leaves: list[Leave]) -> float | None:
-        """Send the leaves as heartbeats. Return the pause before the next attempt, if one has failed."""
-        if all(await asyncio.gather(*(self._send_last_heartbeat(leave.member) for leave in leaves))):
-            self._finish(leaves)
-            return None
-        self._release_leavers()
-        return RETRY_PAUSE_S
-
-    async def _send_last_heartbeat(self, member: ListedMember) -> bool:
-        request = ShareGroupHeartbeatRequest(
-            group_id=member.group_id, member_id=member.member_id, member_epoch=_LEAVE
-        )
-        response = await self.router.send(member.context, request, after(REQUEST_TIMEOUT_S))
-        return not ErrorCode(response.error_code).retriable
 
     def _finish(self, leaves: list[Leave]) -> None:
         del self._leaves[: len(leaves)]

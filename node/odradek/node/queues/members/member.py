@@ -1,8 +1,7 @@
 """Takes part in a share group on behalf of one consumer, with ShareGroupHeartbeat (KIP-932).
 
 A member sends a heartbeat only if it has a reason: it joins, its subscribed topics have changed, its last one has
-failed, or the batched heartbeat has reported a change in its group. Otherwise it has neither a timer nor a task. Below
-`QUEUES_LEVEL` no batched heartbeat is sent, so every heartbeat of a member is followed by another.
+failed, or the batched heartbeat has reported a change in its group. Otherwise it has neither a timer nor a task.
 
 A member keeps its id when it must join again, and its consumer works on while there is no coordinator.
 """
@@ -10,7 +9,7 @@ A member keeps its id when it must join again, and its consumer works on while t
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
 
@@ -42,15 +41,13 @@ class SingleActiveState:
 
 
 class QueueMember:
-    """One member of a share group. Call `join`, then `stay`, and `leave` or `withdraw` also after an error.
-
-    `check_join` may overrule a coordinator that has admitted the member, by returning an error."""
+    """One member of a share group. Call `join`, then `stay`, and `leave` or `withdraw` also after an error."""
 
     __slots__ = (
         "_asking",
         "_batcher",
-        "_check_join",
         "_confirmed_s",
+        "_context",
         "_due_s",
         "_epoch",
         "_follows_topics",
@@ -65,7 +62,6 @@ class QueueMember:
         "_told_topics",
         "_topics",
         "_wants_partitions",
-        "context",
         "failure",
         "group_id",
         "group_topic_ids",
@@ -81,14 +77,12 @@ class QueueMember:
         group_id: str,
         member_id: str,
         topics: list[str],
-        check_join: Callable[[], Awaitable[ErrorCode]] | None = None,
     ) -> None:
         self._batcher = batcher
-        self.context = context
+        self._context = context
         self.group_id = group_id
         self.member_id = member_id
         self._topics = topics
-        self._check_join = check_join
         self._wants_partitions = True
         self._told_topics: list[str] | None = None
         """The subscription that the coordinator has accepted. None if the next heartbeat must be a full one."""
@@ -224,10 +218,8 @@ class QueueMember:
             self._sent = self._asking
             request = self._request()
             sent_s = after(0)
-            response = await self._batcher.router.send(self.context, request, after(REQUEST_TIMEOUT_S))
+            response = await self._batcher.router.send(self._context, request, after(REQUEST_TIMEOUT_S))
         error = ErrorCode(response.error_code)
-        if error is ErrorCode.NONE and self._epoch == _JOIN and self._check_join is not None:
-            error = await self._check_join()
         self.is_group_full = error is ErrorCode.GROUP_MAX_SIZE_REACHED
         if error is ErrorCode.NONE:
             self._on_accepted(request, response, sent_s)
@@ -279,11 +271,8 @@ class QueueMember:
     def _is_up_to_date(self) -> bool:
         """Whether the member needs no heartbeat until its batcher reports a change."""
         known_topics = self._batcher.image().topics_by_id
-        return (
-            self._batcher.is_in_use
-            and self._subscription == self._told_topics
-            and all(topic_id in known_topics for topic_id in self.group_topic_ids)
-        )
+        knows_all_topics = all(topic_id in known_topics for topic_id in self.group_topic_ids)
+        return self._subscription == self._told_topics and knows_all_topics
 
     def _on_refused(self, error: ErrorCode, message: str | None) -> None:
         self._told_topics = None

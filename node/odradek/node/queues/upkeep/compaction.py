@@ -24,7 +24,6 @@ from typing import Final, NamedTuple
 
 from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
-from odradek.node.metadata.data_levels import QUEUES_LEVEL
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.deduplication.arrivals import first_spared
@@ -125,18 +124,18 @@ class QueueCompactions:
     def on_image(self, delta: MetadataDelta) -> None:
         for topic_id in (*delta.deleted_topics, *delta.changed_topics):
             self._follow(topic_id)
-        if delta.changed_brokers or delta.before.features != self._shares.ports.image().features:
+        if delta.changed_brokers:
             for topic_id in list(self._led):
                 self._follow(topic_id)
 
     def _follow(self, topic_id: bytes) -> None:
-        """Forget the partitions of a topic that have another leader, and resume those that wait for the metadata."""
+        """Forget the partitions of a topic that have another leader, and resume those that wait for a replica."""
         for index, known in self._led.pop(topic_id, {}).items():
             if not known.is_led():
                 known.stop()
                 continue
             self._led.setdefault(topic_id, {})[index] = known
-            if known.awaits_metadata:
+            if known.awaits_replica:
                 known.request_round()
 
     def stop(self) -> None:
@@ -152,8 +151,8 @@ class _PartitionCompaction:
     def __init__(self, shares: ShareService, partition: LocalPartition, readers: Readers) -> None:
         self.partition = partition
         self.readers = readers
-        self.awaits_metadata = False
-        """Whether the last round has left out a replica that is down, or could not begin at this feature level."""
+        self.awaits_replica = False
+        """Whether the last round has left out a replica that is down."""
         self.last_round: _LastRound | None = None
         self._shares = shares
         self._ports = shares.ports
@@ -172,9 +171,9 @@ class _PartitionCompaction:
         return topic.partitions[self.partition.index].leader_epoch == self._leader_epoch
 
     def request_round(self) -> None:
-        self.awaits_metadata = self._ports.image().data_level < QUEUES_LEVEL
-        self._needs_round = not self.awaits_metadata
-        if self._needs_round and self._task is None:
+        self.awaits_replica = False
+        self._needs_round = True
+        if self._task is None:
             self._task = asyncio.create_task(self._run())
 
     def stop(self) -> None:
@@ -312,7 +311,7 @@ class _PartitionCompaction:
             return []
         replicas = image.topics_by_id[self.partition.topic_id].partitions[self.partition.index].replicas
         live = [one for one in replicas if one in image.brokers and not image.brokers[one].fenced]
-        self.awaits_metadata = len(live) < len(replicas)
+        self.awaits_replica = len(live) < len(replicas)
         return live
 
     async def _send(self, unfinished: UnfinishedOffsets, node_id: int) -> int:

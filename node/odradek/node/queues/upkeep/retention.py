@@ -25,7 +25,6 @@ from typing import Final
 from odradek.common import slices
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import Steps
-from odradek.node.metadata.data_levels import QUEUES_LEVEL
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import ResourceType, TopicImage
 from odradek.node.partition.partition import LocalPartition
@@ -267,8 +266,6 @@ class RetentionUpkeep:
     def _idle_until_ms(self, visit: _Visit) -> int:
         """Return until when a further visit would find the same, if no change is reported."""
         image = self._ports.image()
-        if image.data_level < QUEUES_LEVEL:
-            return 0  # a coordinator of release 0.4.0 does not report a reset
         if any(DELETING in image.config(ResourceType.GROUP, name) for name in visit.led.start_offsets):
             return 0  # the group goes after that mark, without a change of the metadata
         counts = visit.counted.values()

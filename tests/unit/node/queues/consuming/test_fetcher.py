@@ -43,9 +43,6 @@ class Scene:
             answer.resolve(Acquired([part]))
         return answer
 
-    def allows_several(self, leader):
-        return True
-
     def watch(self, member, leader, partitions, on_wake, risk_filter):
         watch = SimpleNamespace(
             risk_filter=risk_filter, wake=on_wake, cancel=lambda: self.watches.pop(leader)

@@ -197,9 +197,7 @@ def _response(node: Node, served: ShareRequest) -> _ShareResponse:
 def _fetched(
     served: ShareRequest, index: int, acquired: AcquiredBatches | None, result: SharePartitionResult
 ) -> ShareFetchResponse.PartitionData:
-    answer = ShareFetchResponse.PartitionData(
-        partition_index=index, records=b"", has_records=result.has_records
-    )
+    answer = ShareFetchResponse.PartitionData(partition_index=index, records=b"")
     if (failure := result.failure) is not None:
         is_known = failure.error in _KNOWN_TO_CLIENTS or served.request.is_unordered
         answer.error_code = failure.error if is_known else ErrorCode.UNKNOWN_SERVER_ERROR

@@ -100,7 +100,7 @@ async def describe(
             yield
 
     await run(read())
-    await count_at_leaders(node.router, image, node.node_id, by_leader, is_listing=len(request.groups) > 1)
+    await count_at_leaders(node.router, by_leader, is_listing=len(request.groups) > 1)
     return response
 
 

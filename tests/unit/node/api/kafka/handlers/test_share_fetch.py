@@ -478,17 +478,15 @@ async def test_a_purge_spares_what_is_acquired_and_other_groups(indexed):
     assert await counts(indexed, "ready", group_id="other") == (102,)
 
 
-async def test_an_unordered_fetch_can_wait_without_acquiring(any_topic):
+async def test_an_unordered_fetch_for_no_records_ends_the_wait_and_acquires_nothing(any_topic):
     await make_queue(any_topic)
     member = ShareMember(any_topic)
     member.epoch = 1
     displaced = asyncio.create_task(member.fetch(is_unordered=True))
     await asyncio.sleep(0)
-    watching = asyncio.create_task(member.fetch(0, is_unordered=True))
-    assert await displaced == []
+    assert await member.fetch(0, wait_ms=600_000, is_unordered=True) == await displaced == []
     await publish(any_topic, {})
-    assert await watching == []
-    assert member.response.responses[0].partitions[0].has_records
+    assert await member.fetch(0, is_unordered=True) == []
     assert await member.fetch(is_unordered=True) == [(0, 1)]
 
 
