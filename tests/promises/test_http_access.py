@@ -16,7 +16,6 @@ from tests.support.waiting import until
 from odradek.node.cli import main
 from odradek.node.config import load_config
 from odradek.node.controller import features
-from odradek.node.controller.features import SHARE_VERSION, FeatureUpdate, UpgradeType
 from odradek.node.metadata.data_levels import DATA_VERSION
 from odradek.testing import Broker
 
@@ -75,22 +74,12 @@ async def test_the_password_of_a_scraper_gives_only_metrics(tmp_path):
         assert not await has_api(broker._server, authorization=basic("root"))
 
 
-@pytest.mark.parametrize(
-    ("level", "raised"),
-    [
-        (4, (SHARE_VERSION, 1)),
-        pytest.param(4, (DATA_VERSION, 11), marks=CI),
-        pytest.param(9, (DATA_VERSION, 11), marks=CI),
-    ],
-)
-async def test_raised_levels_a_snapshot_and_an_added_broker_change_nothing(level, raised, monkeypatch):
+@pytest.mark.parametrize("level", [4, pytest.param(9, marks=CI)])
+async def test_the_raised_level_a_snapshot_and_an_added_broker_change_nothing(level, monkeypatch):
     monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", {DATA_VERSION: level})
     settings = LONG_TIMEOUTS | LISTENER | {"odradek.coordinator.shards": 1}
     async with Cluster(BOTH, "broker", settings=settings) as cluster:
         await cluster.launch(1, {})
-        assert not (
-            await cluster.controller.update_features([FeatureUpdate(*raised, UpgradeType.UPGRADE)])
-        ).error
         metadata = cluster.nodes[1].quorum.metadata
         metadata.take_snapshot()
         await until(lambda: metadata.snapshot_index)

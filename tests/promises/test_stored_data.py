@@ -27,7 +27,6 @@ from tests.promises.sample_data import KEEPING, unpack
 from tests.support.clients import confluent
 from tests.support.clients.compacted import configure, put, read_table
 from tests.support.clients.kafka_messages import ask
-from tests.support.clients.large_requests import Request
 from tests.support.in_process.handlers import CONTEXT, Kafka
 from tests.support.in_process.share_members import ShareMember, counts, manage, peek
 from tests.support.in_process.storage_kit import Storage, append
@@ -43,14 +42,12 @@ from odradek.node.cli import main
 from odradek.node.controller.topics.default_replicas import has_one_rule
 from odradek.node.dataplane.internal_topics import InternalTopics
 from odradek.node.groups.shard import GroupShard
-from odradek.node.metadata.data_levels import DATA_VERSION
 from odradek.node.requests.router import after
 from odradek.node.security.authorization import acls
 from odradek.node.server.joining import _refuse_id_of_another_host
 from odradek.proto.kafka.api import ApiKey, request_class
 from odradek.proto.kafka.config_types import ConfigError
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.cluster import UpdateFeaturesRequest
 from odradek.proto.kafka.messages.metadata import MetadataRequest
 from odradek.storage.disk.os_disk import OsDisk
 from odradek.storage.log.purge_point import read_purge_point
@@ -217,16 +214,15 @@ def test_each_format_opens_whole_and_takes_a_user_a_transaction_and_compaction(n
 
 
 @pytest.mark.ci
-def test_the_journal_is_used_once_the_level_is_raised_and_restores_what_a_log_lacks(tmp_path):
+def test_an_upgraded_node_uses_the_journal_which_restores_what_a_log_lacks(tmp_path):
     data = tmp_path / "data"
     unpack("format-6", tmp_path / "data")
     with Server(Odradek(), tmp_path, KEEPING) as node:
         node.start()
         check(node)
         put(node, "empty", [(b"key", b"before")])
-        assert not list(data.glob(".odradek-journal.*")), "the earlier release can still open the directory"
-        update = UpdateFeaturesRequest.FeatureUpdateKey(feature=DATA_VERSION, max_version_level=7)
-        Request("UPDATE_FEATURES", feature_updates=[update], timeout_ms=30_000).send(node).checked()
+        node.stop()
+        node.start()
         (segment,) = data.glob("empty-0/*.log")
         synced = segment.read_bytes()
         put(node, "empty", [(b"key", b"after")])
@@ -277,7 +273,7 @@ def test_groups_of_an_earlier_release_get_the_consumer_protocol_with_the_upgrade
         assert "group.version: could be raised from 0 to 1" in capsys.readouterr().out
         assert main(["cluster", "features", "upgrade", "group.version", "--yes", "-s", grpc]) == 0
         out, err = capsys.readouterr()
-        assert out == "group.version: raised from 0 to 1\nodradek.data.version: raised from 4 to 8\n"
+        assert out == "group.version: raised from 0 to 1\n"
         assert "no way back" in err
         assert main(["cluster", "features", "upgrade", "--yes", "-s", grpc]) == 0
         assert "streams.version: raised from 0 to 1" in capsys.readouterr().out
@@ -384,19 +380,16 @@ async def test_users_acls_and_tokens_of_an_earlier_release_open_unchanged(tmp_pa
     everything = acls.AclBindingFilter(acls.ANY, acls.ANY, None, None, None, acls.ANY, acls.ANY)
 
     async with Broker(settings=AUTHORIZER | SCRAM_LOGINS | settings, data=tmp_path, grpc=False) as broker:
-        for level in (4, 6):
+        for number in (4, 6):
             node = broker._server._node
-            assert node.image.data_level == level
             assert sorted(finish(acls.find(node.image, everything))) == sorted(wanted)
             assert {
                 login: await topics_seen_by(broker, *login) for login in topics_by_login
             } == topics_by_login
-            await revoke(node, f"device{level}")
-            node.data_format.on_acls_changed([wanted[-1].pattern])
-            await (node.data_format._raising or asyncio.sleep(0))
-            await grant(node, f"new{level}", "WRITE TOPIC orders")
-            wanted.remove(acl("WRITE TOPIC orders", f"User:device{level}"))
-            wanted.append(acl("WRITE TOPIC orders", f"User:new{level}"))
+            await revoke(node, f"device{number}")
+            await grant(node, f"new{number}", "WRITE TOPIC orders")
+            wanted.remove(acl("WRITE TOPIC orders", f"User:device{number}"))
+            wanted.append(acl("WRITE TOPIC orders", f"User:new{number}"))
             await broker.restart()
 
 

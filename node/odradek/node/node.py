@@ -519,11 +519,11 @@ class Node:
 
     # -- start and stop
 
-    def attach(self) -> None:
-        """Give the controller and the coordinators their Raft groups, once these are open."""
-        self.controller.attach(self.quorum.metadata)
+    def attach_shards(self) -> None:
+        """Give the coordinators their Raft groups. Until then they follow their logs, but lead none."""
         for index, shard in enumerate(self.quorum.shards):
             self.coordinators.attach(index, shard)
+        self._on_leadership_change()
 
     def stop(self) -> None:
         """Answer the parked requests, and stop sending requests to other nodes."""

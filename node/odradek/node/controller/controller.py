@@ -41,7 +41,7 @@ from odradek.node.controller.topics.default_replicas import (
     topic_defaults,
     with_minimum_of_brokers,
 )
-from odradek.node.metadata.data_levels import RELEASE_0_6_LEVEL
+from odradek.node.metadata.data_levels import LOWEST_LEVEL
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.metadata.publisher import ImageListener, MetadataPublisher
@@ -50,6 +50,7 @@ from odradek.node.metadata.tiers import is_tiered
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.liveness import ClientLiveness
 from odradek.node.runtime.deadline_timer import NewTimer
+from odradek.proto.kafka.errors import ErrorCode
 from odradek.raft.group import RaftGroup
 
 R = TypeVar("R")
@@ -160,10 +161,9 @@ class Controller:
         """Start to notify listeners, once this node has caught up. They get the current image, not its history."""
         self._publisher.open()
 
-    async def bootstrap(self, cluster_id: str, levels: Mapping[str, int] | None = None) -> None:
+    async def bootstrap(self, cluster_id: str) -> None:
         """Write the id and features of a new cluster, or check an existing one's id. Raises `ClusterMismatchError`."""
-        initial = features.BOOTSTRAP_LEVELS if levels is None else levels
-        await self.run(lambda image: brokers.bootstrap_cluster(image, cluster_id, initial))
+        await self.run(lambda image: brokers.bootstrap_cluster(image, cluster_id, features.BOOTSTRAP_LEVELS))
 
     async def start(self, cluster_id: str, broker: BrokerImage) -> None:
         """Start a single-node cluster: open, bootstrap, and register the broker. Raises `ClusterMismatchError`."""
@@ -276,7 +276,7 @@ class Controller:
     async def _probe_for(self, asked: Iterable[Mapping[str, str | None]]) -> tiers.StoreProbe:
         """Have the brokers test the store, if these configs would give the cluster its first tiered topic."""
         image = self.image
-        if self.probe_store is None or not self.is_active or image.data_level < RELEASE_0_6_LEVEL:
+        if self.probe_store is None or not self.is_active:
             return tiers.NOT_PROBED
         if not any(map(is_tiered, asked)) or image.url_in_use():
             return tiers.NOT_PROBED
@@ -381,10 +381,18 @@ class Controller:
             timeout_ms,
         )
 
+    async def raise_to_lowest_level(self) -> None:
+        """Raise the data level of an upgraded cluster. `run` refuses all other changes until then."""
+        await self._operations.run(features.raise_to_lowest_level)
+
     # -- running operations, and balancing leaders
 
     async def run(self, operation: Operation[R], timeout_ms: int = TIMEOUT_MS) -> R:
         """Run a function from metadata image to records and response. Return the response once the records commit."""
+        if self.image.cluster_id and self.image.data_level < LOWEST_LEVEL:
+            raise ControllerError(
+                ErrorCode.NOT_CONTROLLER, "this controller has not raised the data level yet"
+            )
         return await self._operations.run(partial(self._with_amqp_authorization, operation), timeout_ms)
 
     def _with_amqp_authorization(

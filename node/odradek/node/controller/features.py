@@ -25,7 +25,7 @@ from odradek.node.controller.partitions.elections import (
     change_partitions,
     next_state,
 )
-from odradek.node.metadata.data_levels import DATA_VERSION, GROUPS_LEVEL, HIGHEST_LEVEL, SHARE_LEVEL
+from odradek.node.metadata.data_levels import DATA_VERSION, HIGHEST_LEVEL, LOWEST_LEVEL, RELEASES
 from odradek.node.metadata.image import MetadataImage, PartitionImage
 from odradek.node.metadata.records import ClusterRecord, ControllerResult, FeatureLevelRecord, Record
 from odradek.proto.kafka.errors import ErrorCode
@@ -42,7 +42,8 @@ STREAMS_VERSION: Final = "streams.version"
 """Level 1 allows streams groups (KIP-1071)."""
 SHARE_VERSION: Final = "share.version"
 """Level 1 allows share groups (KIP-932), and level 2 their dead letters (KIP-1191)."""
-_DATA_LEVELS: Final = {GROUP_VERSION: GROUPS_LEVEL, STREAMS_VERSION: GROUPS_LEVEL, SHARE_VERSION: SHARE_LEVEL}
+_HTTP_API_LEVEL: Final = RELEASES["0.3.0"].level
+"""The data level at which the clusters of the first release with the HTTP API began."""
 
 
 class FeatureRange(NamedTuple):
@@ -61,7 +62,7 @@ SUPPORTED: Final[Mapping[str, FeatureRange]] = MappingProxyType(
         GROUP_VERSION: FeatureRange(0, 1),
         STREAMS_VERSION: FeatureRange(0, 1),
         SHARE_VERSION: FeatureRange(0, 2),
-        DATA_VERSION: FeatureRange(0, HIGHEST_LEVEL),
+        DATA_VERSION: FeatureRange(LOWEST_LEVEL, HIGHEST_LEVEL),
     }
 )
 """Every feature that this release knows. Level 0 is 'switched off'."""
@@ -80,9 +81,9 @@ BOOTSTRAP_LEVELS: Final[Mapping[str, int]] = MappingProxyType(
 
 
 def check_levels(levels: Mapping[str, int]) -> None:
-    """Raise `LaterReleaseError` if this release does not support one of the cluster's finalized levels."""
+    """Raise `LaterReleaseError` if one of the cluster's finalized levels is unknown to this release."""
     for name, level in levels.items():
-        if level and not is_supported(SUPPORTED.get(name), level):
+        if level > (SUPPORTED[name].highest if name in SUPPORTED else 0):
             raise LaterReleaseError(f"level {level} of the feature {name}")
 
 
@@ -118,10 +119,7 @@ class FeaturesOutcome:
 def update_features(
     image: MetadataImage, updates: Sequence[FeatureUpdate], rules_of: RulesOf
 ) -> Steps[ControllerResult[FeaturesOutcome]]:
-    """Change the levels of features.
-
-    A group protocol raises the data format with it. Every release that supports the protocol supports the format.
-    Switching eligible leader replicas off also clears every partition's ELR."""
+    """Change the levels of features. Switching eligible leader replicas off also clears every partition's ELR."""
     records: list[Record] = []
     after = dict(image.features)
     for update in updates:
@@ -132,26 +130,28 @@ def update_features(
         if after.get(update.name, 0) != update.level:
             after[update.name] = update.level
             records.append(FeatureLevelRecord(name=update.name, feature_level=update.level))
-    needed = data_version_for({update.name: update.level for update in updates})
-    if after.get(DATA_VERSION, 0) < needed:
-        records.append(FeatureLevelRecord(name=DATA_VERSION, feature_level=needed))
-    if image.data_level < SHARE_LEVEL <= max(after.get(DATA_VERSION, 0), needed):
-        records.insert(0, ClusterRecord(cluster_id=image.cluster_id, predates_http_api=True))
     if image.features.get(ELR_FEATURE, 0) and not after.get(ELR_FEATURE, 0):
         records += yield from _without_elr(image, after, rules_of)
     return ControllerResult(records, FeaturesOutcome())
 
 
+def raise_to_lowest_level(image: MetadataImage) -> ControllerResult[None]:
+    """Raise the data level of an upgraded cluster to `LOWEST_LEVEL`, and note what only its old level shows.
+
+    The other features keep their levels until the operator raises them."""
+    records: list[Record] = []
+    if image.data_level < LOWEST_LEVEL:
+        if predates_http_api(image):
+            records.append(ClusterRecord(cluster_id=image.cluster_id, predates_http_api=True))
+        records.append(FeatureLevelRecord(name=DATA_VERSION, feature_level=LOWEST_LEVEL))
+    return ControllerResult(records, None)
+
+
 def predates_http_api(image: MetadataImage) -> bool:
-    """Whether the cluster began before 0.3.0, whose clusters begin at `SHARE_LEVEL`.
+    """Whether the cluster began before 0.3.0.
 
     It is false if 0.3.0 raised the level: that release left no trace of the earlier one, and served the API anyway."""
-    return image.predates_http_api or image.data_level < SHARE_LEVEL
-
-
-def data_version_for(levels: Mapping[str, int]) -> int:
-    """Return the level of `odradek.data.version` that is raised together with these levels of other features, or 0."""
-    return max((level for name, level in _DATA_LEVELS.items() if levels.get(name)), default=0)
+    return image.predates_http_api or image.data_level < _HTTP_API_LEVEL
 
 
 def _wrong(update: FeatureUpdate, current: int) -> str | None:

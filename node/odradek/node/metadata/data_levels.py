@@ -14,6 +14,9 @@ from typing import Final, NamedTuple
 
 DATA_VERSION: Final = "odradek.data.version"
 
+LOWEST_LEVEL: Final = 23
+"""The level that all code assumes. `server/data_level` raises a cluster to it before a node does any work."""
+
 # -- open until its release ships
 
 RELEASE_0_7_LEVEL: Final = 24

@@ -1,9 +1,9 @@
 """Constructs a node, and starts and stops its parts in the right order.
 
-Start: claim the directories, open the logs and the Raft groups, catch up with the cluster's metadata, register, accept
-connections, wait to be unfenced, and load any definitions, so that the node works when it says that it is ready. Stop:
-have other brokers lead its partitions, close connections, sync the Raft groups and the logs, and write the
-clean-shutdown mark.
+Start: claim the directories, open the logs and the Raft groups, catch up with the cluster's metadata, raise its data
+level if that is low, register, accept connections, wait to be unfenced, and load any definitions, so that the node
+works when it says that it is ready. Stop: have other brokers lead its partitions, close connections, sync the Raft
+groups and the logs, and write the clean-shutdown mark.
 
 A node that is only a controller opens no logs and no listeners for clients. One that is only a broker has no Raft
 groups, and polls the controllers instead.
@@ -32,7 +32,6 @@ from odradek.node.log_dirs.identity import (
     refuse_decommissioned,
 )
 from odradek.node.log_dirs.maintenance import LogMaintenance
-from odradek.node.metadata.data_levels import JOURNAL_LEVEL
 from odradek.node.net.limits import connection_limits
 from odradek.node.net.listener import SocketListener
 from odradek.node.node import Node
@@ -44,6 +43,7 @@ from odradek.node.runtime.deadline_timer import DeadlineTimer
 from odradek.node.server.amqp_listener import AmqpListener, bind_amqp_listener
 from odradek.node.server.aws_listener import AwsListener, bind_aws_listener
 from odradek.node.server.controller_listener import ControllerListeners
+from odradek.node.server.data_level import reach_lowest_level
 from odradek.node.server.dynamic_quorum import DynamicQuorum
 from odradek.node.server.grpc_listener import bind_grpc_listener, bind_internal_listener, grpc_endpoints
 from odradek.node.server.joining import (
@@ -233,6 +233,9 @@ class Server:
             # All nodes wait for the cluster's id, so this also keeps broker-only nodes from being ready too early.
             await self._quorum.wait_for_first_elections()
         identity = self._identity = await find_cluster(node, self._disk, identity)
+        await reach_lowest_level(node)
+        if self._quorum is not None:
+            node.attach_shards()
         await node.authenticator.users.recover(node.router, node.access.audit, node.current)
         await drop_former_processes(node)
         if config.is_broker:
@@ -315,13 +318,14 @@ class Server:
         may_found = await self._dynamic_quorum.find_quorum(identity)
         await choose_shards(node)
         self._quorum.open(node.controller.machine, node.offsets_view.state_machines(), may_found=may_found)
-        node.attach()
+        node.controller.attach(self._quorum.metadata)
         self._dynamic_quorum.start()
 
     async def _join_as_broker(self, identity: NodeIdentity) -> None:
         endpoints = advertised_endpoints(self._config, self._listeners)
         if self._grpc is not None:
             endpoints |= grpc_endpoints(self._config, self._grpc, self._internal_grpc)
+        self._log_dirs.enable_journals(self._ports.random.randbytes)
         await register_broker(self._node, self._disk, identity, endpoints, self._lost_directories)
         self._on_registered()
         await wait_for_processes(self._node)
@@ -509,8 +513,6 @@ class Server:
 
     def _on_image(self, *_: object) -> None:
         """Apply changed dynamic configs to the cleaner, certificates and connection limits. Open connections stay."""
-        if self._node.image.data_level >= JOURNAL_LEVEL:
-            self._log_dirs.enable_journals(self._ports.random.randbytes)
         configs = self._node.node_config, self._node.host_config
         if configs != self._limited_by:
             self._limited_by = configs

@@ -7,10 +7,8 @@ from tests.support.in_process.image_world import ImageWorld
 
 from odradek.node.controller.features import (
     BOOTSTRAP_LEVELS,
-    GROUP_VERSION,
     METADATA_VERSION,
     SHARE_VERSION,
-    STREAMS_VERSION,
     SUPPORTED,
     FeaturesOutcome,
     UpgradeType,
@@ -85,17 +83,8 @@ def test_a_new_cluster_begins_with_what_this_release_knows():
         assert level in range(SUPPORTED[name].lowest, SUPPORTED[name].highest + 1)
 
 
-@pytest.mark.parametrize(("name", "level"), [(GROUP_VERSION, 8), (STREAMS_VERSION, 8), (SHARE_VERSION, 9)])
-def test_a_group_protocol_raises_the_data_format_which_stays_when_it_is_switched_off(name, level):
-    world = ImageWorld()
-    assert update(world, Wanted(name, 1), Wanted(DATA_VERSION, 7)) == FeaturesOutcome()
-    assert world.image.features == {ELR_FEATURE: 1, name: 1, DATA_VERSION: level}
-    assert update(world, Wanted(name, 0, UpgradeType.SAFE_DOWNGRADE)) == FeaturesOutcome()
-    assert not world.image.features.get(name) and world.image.data_level == level
-
-
-def test_several_features_raise_the_data_format_to_the_highest_that_they_need():
-    world = ImageWorld()
-    asked = Wanted(SHARE_VERSION, 2), Wanted(GROUP_VERSION, 1)
-    assert update(world, *asked) == FeaturesOutcome()
-    assert world.image.features == {ELR_FEATURE: 1, SHARE_VERSION: 2, GROUP_VERSION: 1, DATA_VERSION: 9}
+@pytest.mark.parametrize("upgrade_type", UpgradeType)
+def test_the_data_level_cannot_be_set_below_the_lowest(upgrade_type):
+    assert (
+        "only supports versions 23-" in update(ImageWorld(), Wanted(DATA_VERSION, 22, upgrade_type)).message
+    )

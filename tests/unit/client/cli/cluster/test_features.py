@@ -16,7 +16,7 @@ def test_wrong_features_and_levels_are_refused_with_the_cause(odradek):
     for feature, says in (
         ("queue.version", "there is no feature 'queue.version': known are eligible"),
         ("group.version=2", "its level is 1, and the highest 1"),
-        ("odradek.data.version=7", "cannot be raised to 7: its level is 23"),
+        ("odradek.data.version=99", "cannot be raised to 99: its level is 23"),
         ("group.version=0", "has no valid level"),
         ("group.version=", "has no valid level"),
     ):

@@ -21,9 +21,9 @@ from odradek.node.api.grpc.refusal import check, error_of, invalid, refused
 from odradek.node.calls.partition_requests import drained
 from odradek.node.cluster.addresses import GRPC_LISTENER, GRPC_NODES_LISTENER
 from odradek.node.config.listeners import HTTP_LISTENER, PRIVATE_BROKER_LISTENER
-from odradek.node.controller.features import BOOTSTRAP_LEVELS, SUPPORTED, UpgradeType, data_version_for
+from odradek.node.controller.features import BOOTSTRAP_LEVELS, SUPPORTED, UpgradeType
 from odradek.node.history.recorder import INTERVAL_MS
-from odradek.node.metadata.data_levels import DATA_VERSION, SHARE_LEVEL
+from odradek.node.metadata.data_levels import DATA_VERSION
 from odradek.node.metadata.image import NO_LEADER, MetadataImage
 from odradek.node.node import Node
 from odradek.node.requests.api import Operation, Resource
@@ -421,13 +421,12 @@ async def upgrade_features(call: GrpcCall, request: pb.UpgradeFeaturesRequest) -
             raise invalid(f"there is no feature '{name[:100]}': known are {', '.join(sorted(SUPPORTED))}")
         highest = SUPPORTED[name].highest
         wanted[name] = level or highest
-        # A script that names the level of a new 0.3.0 cluster must also work on a newer one.
-        lowest = min(now[name], SHARE_LEVEL) if name == DATA_VERSION else now[name]
+        # A data level includes the lower ones, so a script may name one of those.
+        lowest = 1 if name == DATA_VERSION else now[name]
         if not lowest <= wanted[name] <= highest:
             raise invalid(
                 f"{name} cannot be raised to {level}: its level is {now[name]}, and the highest {highest}"
             )
-    wanted[DATA_VERSION] = max(wanted.get(DATA_VERSION, 0), data_version_for(wanted))
     asked = UpdateFeaturesRequest(timeout_ms=call.timeout_ms(), validate_only=request.validate_only)
     answer = pb.UpgradeFeaturesResponse()
     for name, level in sorted(wanted.items()):

@@ -14,6 +14,7 @@ from typing import Final
 from odradek.common.slices import Steps
 from odradek.node.api.processes.counts import as_reported, read_gauges, report_counters
 from odradek.node.cluster.addresses import BrokerAddress
+from odradek.node.cluster.supported_features import ask_features
 from odradek.node.controller.features import (
     KRAFT_VERSION,
     SUPPORTED,
@@ -25,7 +26,7 @@ from odradek.node.controller.operations import ControllerError
 from odradek.node.node import Node
 from odradek.node.requests.api import Api, Owner, Resource
 from odradek.node.requests.context import RequestContext
-from odradek.node.requests.router import NoAnswerError, after
+from odradek.node.requests.router import NoAnswerError
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
@@ -46,7 +47,6 @@ _SOFTWARE: Final = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9\-.]*[a-zA-Z0-9])?")
 _BROKERS: Final = 1
 _CONTROLLERS: Final = 2
 _ENDPOINT_TYPES: Final = {_BROKERS: "brokers", _CONTROLLERS: "controllers"}
-_ASK_TIMEOUT_S: Final = 2
 _TELEMETRY: Final = (ApiKey.GET_TELEMETRY_SUBSCRIPTIONS, ApiKey.PUSH_TELEMETRY)
 """These APIs are advertised only if somebody wants metrics and the node can show them, as each librdkafka client
 logs a line about them."""
@@ -213,13 +213,11 @@ async def update_features(
 async def _unsupported(node: Node, node_id: int, wanted: Mapping[str, int]) -> str | None:
     """Ask a node whether it supports these feature levels. Returns the reason if it does not, else None."""
     who = f"{'Broker' if node_id in node.image.brokers else 'Controller'} {node_id}"
-    request = ApiVersionsRequest(client_software_name="odradek", client_software_version="1")
     try:
-        response = await node.router.attempt(node.router.own, request, after(_ASK_TIMEOUT_S), to=node_id)
+        supported = await ask_features(node.router, node_id)
     except NoAnswerError as error:
         advice = "start it, or unregister it"
         return f"{who} does not answer, and may run an earlier release: {advice} ({error})."
-    supported = {one.name: (one.min_version, one.max_version) for one in response.supported_features}
     for name, level in wanted.items():
         if not is_supported(levels := supported.get(name), level):
             only = "does not support it" if levels is None else f"supports only {levels[0]}-{levels[1]}"
