@@ -83,7 +83,6 @@ def test_a_program_goes_on_after_a_restore(source, target, backup, tmp_path):
         publish(client, "", "mine", b"not saved")
         backup(source, "create")
     (manifest,) = tmp_path.glob("saved/backups/*")
-    assert manifest.read_text().startswith("odradek-backup 3 "), "an earlier release must refuse it"
     assert "mine" not in manifest.read_text()
 
     assert "4 AMQP queues, 3 exchanges" in backup(target, "restore")

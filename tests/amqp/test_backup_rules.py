@@ -1,25 +1,14 @@
 """A restore brings back the order, limits, consumer rules and policies of queues, and they still act."""
 
 import json
-import subprocess
-from types import SimpleNamespace
 
 import pytest
 from tests.support.clients.amqp_admin import bind, channel_of, declare, exchange, publish, take
 from tests.support.clients.amqp_wire import Refused
-from tests.support.processes.clusters import Cluster
-from tests.support.processes.earlier_code import RELEASE_0_4_0, EarlierNode, unpack_commit
 from tests.support.processes.hosts import queue_broker
-from tests.support.processes.servers import HOST, free_port
 
-from odradek.client import OdradekError, QueueFullError, sync
-from odradek.client.backup.location.rules import amqp_rules
-from odradek.client.cli import exits
+from odradek.client import QueueFullError
 from odradek.client.policies import AmqpPolicy
-from odradek.node.controller import features
-from odradek.node.metadata.data_levels import DATA_VERSION, MOVES_LEVEL, RULES_LEVEL
-from odradek.proto.amqp.tables import field_of, write_table
-from odradek.v1.backup_service_pb2 import AmqpSnapshot
 
 KEYS = [f"key {number}" for number in range(20)]
 VHOST = {"name": "shop", "metadata": {"description": "Shop", "tags": ["eu"], "default_queue_type": "quorum"}}
@@ -110,45 +99,16 @@ def vhosts_of(broker):
         return json.loads(admin.export_definitions())["vhosts"]
 
 
-def data_format(broker):
-    with broker.admin() as admin:
-        return next(one.level for one in admin.list_features() if one.name == DATA_VERSION)
-
-
-@pytest.mark.parametrize(
-    ("arguments", "is_rule"),
-    [
-        ({"x-max-length": 0}, True),
-        ({"x-max-length": False, "x-single-active-consumer": False}, False),
-        ({"x-consumer-timeout": 60_000}, True),
-        ({"x-consumer-timeout": 3_600_000}, False),
-        ({"x-delayed-type": "x-consistent-hash"}, True),
-        ({"x-delayed-type": "topic"}, False),
-    ],
-)
-def test_only_what_release_0_4_0_did_not_accept_is_a_rule(arguments, is_rule):
-    encoded = write_table({name: field_of(value) for name, value in arguments.items()})
-    rows = AmqpSnapshot()
-    rows.queues.add(key="amqp.jobs", arguments=encoded)
-    rows.exchanges.add(key="amqp.later", kind="x-delayed-message", arguments=encoded)
-    assert any(amqp_rules(rows)) == is_rule
-
-
 @pytest.mark.ci
 @pytest.mark.in_process
-def test_each_rule_acts_after_a_restore(backup, tmp_path, monkeypatch):
+def test_each_rule_acts_after_a_restore(backup):
     with queue_broker(grpc=True) as source:
         fill_native(source)
         left = fill_amqp(source)
         backup(source, "create")
-    (manifest,) = tmp_path.glob("saved/backups/*")
-    assert manifest.read_text().startswith("odradek-backup 4 "), "an earlier release must refuse it"
-    earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: RULES_LEVEL - 1}
-    monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
 
     with queue_broker(grpc=True) as whole:
         backup(whole, "restore")
-        assert data_format(whole) == MOVES_LEVEL
         assert VHOST in vhosts_of(whole)
         assert_ordered(whole)
         assert_full_and_whole(whole, "bounded")
@@ -161,9 +121,7 @@ def test_each_rule_acts_after_a_restore(backup, tmp_path, monkeypatch):
 
     with queue_broker(grpc=True) as chosen, channel_of(chosen) as client:
         backup(chosen, "restore --topic amqp.hasty --topic bounded --dry-run")
-        assert data_format(chosen) < RULES_LEVEL
         backup(chosen, "restore --topic amqp.newest --as amqp.copy")
-        assert data_format(chosen) == MOVES_LEVEL
         assert_drops_head(client, "copy")
         backup(chosen, "restore --topic payouts --topic amqp.by-policy")
         assert VHOST not in vhosts_of(chosen)
@@ -184,27 +142,3 @@ def test_a_queue_that_exists_keeps_its_own_rules_for_a_restored_topic(backup):
         admin.delete_topic("bounded")
         backup(broker, "restore --topic bounded --as renamed")
         assert_full_and_whole(broker, "renamed")
-
-
-@pytest.mark.long
-def test_release_0_4_0_gets_no_queue_without_its_rules(backup, tmp_path):
-    with queue_broker(grpc=True) as source:
-        fill_native(source)
-        backup(source, "create")
-    unpack_commit(RELEASE_0_4_0, tmp_path)
-    release = EarlierNode(tmp_path)
-    old = SimpleNamespace(grpc_servers=f"{HOST}:{free_port()}")
-    with Cluster(release, tmp_path, 1, {"odradek.grpc.listener": old.grpc_servers}) as cluster:
-        cluster.start()
-        assert "need release 0.5.0" in backup(old, "restore", exits.FAILED)
-        restore = release.tool("backup", "restore", str(tmp_path / "saved"), "-s", old.grpc_servers)
-        assert (
-            "it has format 4" in subprocess.run(restore, capture_output=True, text=True, check=False).stderr
-        )
-        with sync.Admin(old.grpc_servers) as admin:
-            for rule in {"ordered": True}, {"max_length": 5}, {"max_bytes": 5}:
-                with pytest.raises(OdradekError, match=r"need release 0\.5\.0"):
-                    admin.create_queue("payouts", **rule)
-            assert list(admin.list_topics()) == []
-            assert admin.create_queue("plain", ordered=False, max_length=0).created
-            assert not admin.describe_queue("plain").ordered

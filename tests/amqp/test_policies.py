@@ -124,8 +124,6 @@ def test_another_teams_acl_ends_the_default_permission_and_both_outcomes_are_aud
 
 @pytest.mark.ci
 def test_a_restore_brings_policies_back(broker, saved, target, odradek):
-    (manifest,) = saved.glob("backups/*")
-    assert manifest.read_text().startswith("odradek-backup 4 "), "an earlier release must refuse it"
     assert "1 policy" in odradek(target, f"backup restore {saved}")
     with channel_of(target) as client, target.admin() as admin:
         assert admin.list_policies() == [AmqpPolicy("letters", "^jobs", DEAD_LETTERS, priority=3)]

@@ -10,11 +10,9 @@
 
 import asyncio
 import re
-import subprocess
 
 import pytest
 from tests.promises.sample_data import unpack
-from tests.support.processes.earlier_code import RELEASE_0_4_0, RELEASE_0_5_0, EarlierNode, unpack_commit
 
 from odradek.client.backup.location.archive import Archive
 from odradek.client.cli import exits
@@ -88,31 +86,3 @@ def test_a_catalog_and_the_time_of_a_trim_are_read(tmp_path, backup, capsys):
         assert [one.value for one in target.records("t")] == [b"4"]
         assert backup("create", "-s", target.grpc_servers) == exits.FAILED
         assert backup("create", "-s", source.grpc_servers) == exits.OK
-
-
-def test_release_0_5_0_shares_a_location_with_this_one(tmp_path, backup):
-    unpack_commit(RELEASE_0_5_0, tmp_path)
-    unpack("backup-catalog", tmp_path)
-    with BrokerThread(grpc=True, data=tmp_path / "data") as source, BrokerThread(grpc=True) as target:
-        for broker, verb, *more in (
-            (target, "restore"),
-            (source, "create"),
-            (source, "prune", "--keep=2", "-y"),
-        ):
-            words = "backup", verb, tmp_path / "backups", "-s", broker.grpc_servers, *more
-            done = subprocess.run(EarlierNode(tmp_path).tool(*words), capture_output=True, text=True)
-            assert done.returncode == exits.OK, done.stderr
-        assert backup("create", "-s", source.grpc_servers, "--keep", "2") == backup("verify") == exits.OK
-
-
-def test_release_0_4_0_refuses_a_packed_backup_and_deletes_nothing(tmp_path):
-    unpack_commit(RELEASE_0_4_0, tmp_path)
-    unpack("backup-format-5", tmp_path)
-    location = tmp_path / "backups"
-    files = [one for one in location.rglob("*") if one.is_file()]
-    with BrokerThread(grpc=True) as target:
-        for verb, *more in ["restore"], ["prune", "--keep", "1"], ["create", "--keep", "1"]:
-            line = EarlierNode(tmp_path).tool("backup", verb, location, "-s", target.grpc_servers, *more)
-            done = subprocess.run(line, capture_output=True, text=True)
-            assert done.returncode == exits.FAILED and "it has format 5" in done.stderr, done.stderr
-    assert all(one.exists() for one in files)

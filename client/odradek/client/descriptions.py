@@ -427,7 +427,7 @@ class _NodeStatusItems(NamedTuple):
     is_controller: bool
     is_voter: bool
     reachable: bool
-    #: The node's Odradek version. Empty if the node is unreachable or too old to report it.
+    #: The node's Odradek version. Empty if the node is unreachable.
     version: str
     #: Whether the cluster places no new replicas on the node.
     cordoned: bool
@@ -444,7 +444,7 @@ class NodeStatus(ExtendedTuple, _NodeStatusItems):
     """The roles and status of one node."""
 
     #: What the node reports about itself, also if it runs behind a cut link and so is not `reachable`. None if no
-    #: report arrived, or the node runs a release up to 0.5.0.
+    #: report arrived.
     condition: NodeCondition | None = None
 
 
@@ -651,7 +651,7 @@ def config_of(message: config_pb.Config) -> Config:
 
 
 def group_of(message: group_pb.Group) -> Group:
-    kind = enum_text(message, "type") if message.type else "classic"  # an earlier release sends no type
+    kind = enum_text(message, "type")
     return value_of(
         Group,
         message,

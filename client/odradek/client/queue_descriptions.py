@@ -359,8 +359,9 @@ def _with_bindings(
 
 
 def _amqp_queue_of(message: pb.AmqpQueue) -> AmqpQueue:
-    effective = message.effective_arguments or message.arguments  # a node of 0.4.0 has no policies
-    return _with_bindings(AmqpQueue, message, effective_arguments=json.loads(effective or "{}"))
+    return _with_bindings(
+        AmqpQueue, message, effective_arguments=json.loads(message.effective_arguments or "{}")
+    )
 
 
 def exchanges_of(messages: Iterable[pb.AmqpExchange]) -> list[AmqpExchange]:

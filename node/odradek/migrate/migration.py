@@ -17,7 +17,6 @@ from odradek.client.cli.exits import CommandError
 from odradek.client.cli.output.printing import complain
 from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import Calls, is_transient
-from odradek.client.filling.epochs import notes_on_rollback
 from odradek.client.filling.settings import notes_on_tiers
 from odradek.client.text.quantities import format_size
 from odradek.client.text.wording import few, printable
@@ -153,7 +152,6 @@ class Migration:
         notes = await self.access.read_acls(self.scope.skips_acls)
         notes += self.topics.brokers.notes(self.topics.snapshot)
         notes += self.schemas.recall(self.notes.read(Subject.REGISTRY).get("url"))
-        notes += await notes_on_rollback(self.target)
         if self.source.is_odradek and self.topics.brokers.amqp_definition_count is None:
             notes.append(unmovable.UNSEEN)
         return notes + self._notes_on_topics()

@@ -141,9 +141,7 @@ class BackupServiceServicer:
         position lies beyond that. Make the call twice: before the first RestoreRecords, and after the last one.
 
         The call changes all topics or none. It fails with FAILED_PRECONDITION (POLICY_VIOLATION) if a `restore_id` differs
-        from the topic's setting `internal.restore.id`. It raises the feature level `odradek.data.version` to at least 21,
-        after which you cannot go back to a release before 0.5.0. While a node runs such a release, the call fails with
-        UNSUPPORTED_VERSION.
+        from the topic's setting `internal.restore.id`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -165,8 +163,7 @@ class BackupServiceServicer:
 
     def RestoreQueueNotes(self, request, context):
         """Restores a snapshot's `queue_notes`. These notes say where deleted queues had stopped reading, and which settings
-        the topics of queues should get. Do not make this call while a node runs release 0.3.0, because that release
-        discards the information.
+        the topics of queues should get.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -174,8 +171,6 @@ class BackupServiceServicer:
 
     def RestoreAmqp(self, request, context):
         """Creates the AMQP policies, exchanges, queues and bindings of a snapshot, except those that the cluster already has.
-        The call raises the feature level `odradek.data.version` to at least 14, after which you cannot go back to a
-        release before 0.4.0. For policies, it raises the level to 19.
 
         Each AMQP queue stores its messages in a topic, so make this call while that topic is being restored. The call
         fails with FAILED_PRECONDITION (POLICY_VIOLATION) if the topic of a queue that it would create is not being
@@ -187,9 +182,7 @@ class BackupServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RestoreAws(self, request, context):
-        """Creates the SQS queues, SNS topics and subscriptions of a snapshot, except those that the cluster already has. The
-        call raises the feature level `odradek.data.version` to at least 22, after which you cannot go back to a release
-        before 0.5.0.
+        """Creates the SQS queues, SNS topics and subscriptions of a snapshot, except those that the cluster already has.
 
         Each SQS queue stores its messages in the topic `sqs.NAME`, so make this call while that topic is being restored.
         Otherwise the call fails with FAILED_PRECONDITION (POLICY_VIOLATION). It fails with NOT_FOUND if a subscription
@@ -211,8 +204,7 @@ class BackupServiceServicer:
     def RestoreSchemas(self, request, context):
         """Brings back schemas that were deleted after a backup of this cluster's schema registry, with their ids. A subject
         that has been deleted gets its versions back. A subject that is in use gets its permanently deleted versions back
-        as softly deleted ones, which consumers can read by id. If there is anything to restore, the call raises the
-        feature level `odradek.data.version` to at least 21, after which you cannot go back to a release before 0.5.0.
+        as softly deleted ones, which consumers can read by id.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -230,8 +222,7 @@ class BackupServiceServicer:
         """Tells the cluster which transactions of another cluster the copied topics contain completely. If a producer repeats
         the commit of such a transaction, as Flink does when it starts from a savepoint, the cluster answers that it is
         done. Any other commit with an unknown producer id then fails with PRODUCER_FENCED. Both rules last for
-        `transactional.id.expiration.ms`, and neither changes a transactional id that is in use. The call raises the feature
-        level `odradek.data.version` to at least 21, after which you cannot go back to a release before 0.5.0.
+        `transactional.id.expiration.ms`, and neither changes a transactional id that is in use.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -239,9 +230,8 @@ class BackupServiceServicer:
 
     def SetMigrationNotes(self, request, context):
         """Saves how far `odradek migrate` has come in copying a Kafka cluster, so that its next run can continue from there.
-        GetSnapshot returns the saved values as `migration_notes`. The call raises the feature level `odradek.data.version`
-        to at least 15, after which you cannot go back to a release before 0.4.0. Notes whose names begin with `progress `
-        are those in which backups, a standby and a copy report how far they are, for metrics and `odradek doctor`.
+        GetSnapshot returns the saved values as `migration_notes`. Notes whose names begin with `progress ` are those in
+        which backups, a standby and a copy report how far they are, for metrics and `odradek doctor`.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

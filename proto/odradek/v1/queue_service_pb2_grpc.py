@@ -246,8 +246,7 @@ class QueueServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def SetPolicy(self, request, context):
-        """Creates or replaces a policy, and applies it at once to the existing queues and exchanges. The call raises the
-        feature level `odradek.data.version` to at least 19, after which you cannot go back to a release before 0.5.0.
+        """Creates or replaces a policy, and applies it at once to the existing queues and exchanges.
 
         The caller needs the AlterConfigs, Delete, Read and Write permissions on every topic name of the virtual host, and
         Read on every group name. INVALID_ARGUMENT names a field or a key that is wrong or not supported.

@@ -13,6 +13,7 @@ from google.rpc.error_details_pb2 import ErrorInfo, RetryInfo
 from google.rpc.status_pb2 import Status
 from tests.support.processes.servers import quiet_ports
 
+from odradek.common.version import VERSION
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.record_batch import Record, iter_records, parse_header
 from odradek.v1 import cluster_service_pb2 as cluster_pb
@@ -35,6 +36,7 @@ class FakeNode:
     def __init__(self, cluster_id="fake"):
         self.cluster_id = cluster_id
         self.node_id = 0
+        self.version = VERSION
         self.unary = {"ClusterService/GetCluster": self._identify}
         self.stream = None
         self.client_ids = []
@@ -48,8 +50,9 @@ class FakeNode:
         return f"127.0.0.1:{self.port}"
 
     async def _identify(self, request, context):
-        """Answer as release 0.4.0, which neither checks a call's cluster id nor forwards to leaders."""
-        return cluster_pb.GetClusterResponse(cluster_id=self.cluster_id, answered_by=self.node_id)
+        return cluster_pb.GetClusterResponse(
+            cluster_id=self.cluster_id, answered_by=self.node_id, version=self.version
+        )
 
     async def __aenter__(self):
         await self.start()

@@ -189,8 +189,6 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         """Yield the sizes, waiting uploads and lost offsets of each partition with tiered storage, of a topic or of
         all topics."""
         async for page in self._pages(topic_pb.ListPartitionsRequest(topic=topic, only_tiered=True)):
-            if not all(message.HasField("tiers") for message in page.partitions):
-                return  # a node before 0.6.0 lists all partitions, and has no tiered storage
             for message in page.partitions:
                 yield tiers_of(message)
 

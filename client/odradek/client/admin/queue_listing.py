@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 async def listed_queues(admin: Admin) -> AsyncIterator[tuple[str, Queue | None]]:
     """Yield the names in order, as `Admin.list_queues` does, each with its description.
 
-    That is None if `Admin.describe_queue` must be asked: the queue has an error, or the node is from before 0.6.0."""
+    That is None if `Admin.describe_queue` must be asked: the queue has an error, or the page had no room for it."""
     failed: list[Error] = []
     async for page in admin._pages(pb.ListQueuesRequest(include_details=True)):
         details = {one.name: one for one in page.details}

@@ -1,7 +1,7 @@
 """Notes in the cluster how far `backup create`, `standby follow` and `migrate copy` are, for metrics and `doctor`.
 
-A note that cannot be written is left out: it must never fail or hold up the work that it is about. Nodes before 0.5.0
-get none, and neither does a cluster whose data format a note would raise.
+A note that cannot be written is left out: it must never fail or hold up the work that it is about. A cluster whose
+data format a note would raise gets none.
 """
 
 from __future__ import annotations
@@ -50,11 +50,11 @@ def subject_of(location: str) -> str:
     return f"{name[: _SUBJECT_CHARS_MAX - 11]}...{sha256(name.encode()).hexdigest()[:8]}"
 
 
-async def read_report(calls: Calls) -> ProgressReport | None:
-    """Return the cluster's notes, or None from a node before 0.5.0. Raises OdradekError."""
+async def read_report(calls: Calls) -> ProgressReport:
+    """Return the cluster's notes. Raises OdradekError."""
     cluster = config_pb.ConfigResource(type=config_pb.CONFIG_RESOURCE_TYPE_NODE)
     answer = await calls.send(config_pb.ListConfigsRequest(resource=cluster, names=[REPORT]))
-    return ProgressReport.decode(answer.configs[0].value) if answer.configs else None
+    return ProgressReport.decode(answer.configs[0].value)
 
 
 async def delete_notes(calls: Calls, notes: list[ProgressNote]) -> None:
@@ -68,7 +68,7 @@ async def end_watch(calls: Calls, task: Task) -> None:
     with suppress(OdradekError, TimeoutError):
         async with TimeLimit(_PATIENCE_S):
             report = await read_report(calls)
-            if report is not None and not (task == Task.COPY and report.copy_topic_count):
+            if not (task == Task.COPY and report.copy_topic_count):
                 await delete_notes(calls, report.of(task))
 
 
@@ -79,7 +79,7 @@ async def _write(calls: Calls, last: ProgressNote, change: _Change) -> ProgressN
     with suppress(OdradekError, TimeoutError):
         async with TimeLimit(_PATIENCE_S):
             report = await read_report(calls)
-            if report is None or not report.takes_notes:
+            if not report.takes_notes:
                 return last
             stored = next((one for one in report.notes if one.key == last.key), None)
             note = _continued(last, stored)

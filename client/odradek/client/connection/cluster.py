@@ -348,11 +348,7 @@ class ClusterConnection:
                 return link
         if await direct.is_ready_soon() and direct.node.answered_by == node_id:
             return direct
-        other = await self._any_link(deadline_s)
-        if other.node.forwards_to_leaders or other.node.answered_by == node_id:
-            return other
-        await self._connect(direct, deadline_s)
-        return direct
+        return await self._any_link(deadline_s)
 
     async def _connect(self, link: NodeLink, deadline_s: float) -> None:
         if not link.is_ready:
@@ -488,7 +484,7 @@ class ClusterConnection:
         """Log why an address does not answer: once if another node can stand in, and otherwise again and again."""
         is_first = not link.fault
         link.fault = why
-        is_served = any(one.node.forwards_to_leaders and one.is_ready for one in self._links.values())
+        is_served = self._is_any_ready()
         if self._closed or (is_served and not is_first):
             return
         if is_served and not (link.is_given or link.has_answered):  # usual behind a forwarded port

@@ -4,6 +4,9 @@ A gRPC channel would reconnect by itself: to whatever listens at the address by 
 made with, and after a failed DNS lookup with a backoff of up to two minutes. So each channel serves one connection, and
 the link opens a new channel for the next.
 
+This is also the one place that refuses a node which is too old for this client. Such a node would ignore the fields
+that it does not know, and so give a wrong result without an error.
+
 The cost is one more round trip for each connection. A node of another cluster also sees the login of that first call.
 """
 
@@ -20,7 +23,7 @@ import grpc.aio
 
 from odradek.client.connection.refusals import REFUSED, Refusals
 from odradek.client.connection.rpc import GrpcRequest, ResponseT, Rpc, rpc_of
-from odradek.client.errors import AuthenticationError, OdradekError, from_rpc, unavailable
+from odradek.client.errors import AuthenticationError, OdradekError, from_rpc, from_status, unavailable
 from odradek.client.network import wrong_port
 from odradek.client.network.channel_options import SETUP_TIMEOUT_MS, options_for
 from odradek.client.network.keepalive import Keepalive
@@ -42,6 +45,7 @@ if TYPE_CHECKING:
 CallMetadata = tuple[tuple[str, str], ...]
 
 OTHER_CLUSTER: Final = "INCONSISTENT_CLUSTER_ID"
+TOO_OLD: Final = "UNSUPPORTED_VERSION"
 SILENCE_S: Final = 3.0
 """A new channel that has neither connected nor failed after this time is logged. A DNS lookup can take much longer."""
 HEAD_START_S: Final = 0.3
@@ -50,6 +54,7 @@ RETRY_S: Final = 0.1
 """The shortest pause between two attempts to connect. The callers add their own backoff."""
 SPARE_RETRY_S: Final = 1.0
 """The pause between two attempts to connect while calls can use another address."""
+OLDEST_RELEASE: Final = (0, 6, 0)
 _ATTEMPT_S: Final = SETUP_TIMEOUT_MS / 1000 + 5
 _GET_CLUSTER: Final = rpc_of(GetClusterRequest)
 
@@ -297,6 +302,7 @@ class NodeLink:
             error = await self._diagnose(failed, authority)
         else:
             self.is_wrong_port = False
+            _check_release(self.address, node.version)
             self._client.cluster_id = self._client.cluster_id or node.cluster_id
             if node.cluster_id == self._client.cluster_id:
                 self._ended.remove(channel)
@@ -369,6 +375,16 @@ class NodeLink:
             self.is_wrong_port = True
             self.fault = why
         return self.fault if self.is_wrong_port else None
+
+
+def _check_release(address: str, version: str) -> None:
+    if tuple(map(int, re.findall(r"\d+", version))) < OLDEST_RELEASE:
+        oldest = ".".join(map(str, OLDEST_RELEASE))
+        raise from_status(
+            "FAILED_PRECONDITION",
+            TOO_OLD,
+            f"the node at {address} runs release {version}, and this client needs {oldest} or later: upgrade the node",
+        )
 
 
 def other_cluster(message: str) -> OdradekError:

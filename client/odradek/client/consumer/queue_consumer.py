@@ -70,8 +70,8 @@ class _JoinedQueueItems(NamedTuple):
 class JoinedQueue(ExtendedTuple, _JoinedQueueItems):
     """The topics and retry settings of a consumer's queue. `Admin.create_queue` explains the settings."""
 
-    #: The longest delay between retries, or None if the node runs an older release that does not report it.
-    backoff_max_ms: int | None = None
+    #: The longest delay between retries.
+    backoff_max_ms: int = 0
 
 
 class _ReceiveStream(ReconnectingStream[pb.ReceiveResponse]):
@@ -284,8 +284,7 @@ class QueueConsumer(Generic[V, K]):
         if (joined := self._state.joined) is None:
             return None
         if self._described is None or self._described[0] is not joined:  # a worker asks for each message
-            longest_ms = joined.backoff_max_ms if joined.HasField("backoff_max_ms") else None
-            self._described = joined, value_of(JoinedQueue, joined, backoff_max_ms=longest_ms)
+            self._described = joined, value_of(JoinedQueue, joined)
         return self._described[1]
 
     def __aiter__(self) -> Self:

@@ -186,7 +186,7 @@ class QueueConsumerState:
     def on_response(self, response: pb.ReceiveResponse) -> None:
         if response.HasField("joined"):
             if self.joined is None:
-                self._lose(list(response.resumed.lost_ids if response.HasField("resumed") else self._locks))
+                self._lose(list(response.resumed.lost_ids))
             self.joined = response.joined
             self.is_cluster_new = False
         for settled in response.settled:
@@ -207,9 +207,8 @@ class QueueConsumerState:
             self._confirmed_credit = max(response.credit, self._sent_credit)
 
     def on_disconnected(self, error: OdradekError | None = None) -> bool:
-        """Forget the stream, and the messages of a node of an earlier release, which has sent no receipts."""
+        """Forget the stream. The next one resumes its messages."""
         self.joined = None
-        self._lose([number for number, lock in self._locks.items() if not lock.receipt])
         return False
 
     def _lose(self, numbers: list[int]) -> None:

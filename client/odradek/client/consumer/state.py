@@ -381,9 +381,6 @@ class ConsumerState:
             self._rewind(progress, reset.offset)
         self._buffer.move(progress, reset.offset)
         progress.reset = before, reset.offset
-        # After a seek or a step back, the group may still have a valid offset with unprocessed records behind it.
-        if reset.offset > before and progress.reached == UNKNOWN:
-            self._commit_starts({progress.tp: reset.offset})
 
     def _rewind(self, progress: TopicPartitionState, offset: int) -> None:
         """Forget what was read from `offset` on, because other records will get those offsets."""
@@ -427,10 +424,10 @@ class ConsumerState:
         self.has_been_assigned = True
         recreated = self._find_recreated(assigned.topic_ids, {tp.topic for tp in starts})
         lost = self._end_rebalance(starts.keys(), recreated)
-        gained = {}
+        has_gained = False
         for tp, offset in starts.items():
             if tp not in self._partitions:
-                gained[tp] = offset
+                has_gained = True
                 self._gain(tp, offset)
             elif is_first:
                 progress = self._partitions[tp]
@@ -441,10 +438,9 @@ class ConsumerState:
         paused = [one for one in self._partitions.values() if one.is_paused]
         if paused:
             self._outbox.append(_pause_request(paused))
-        self._commit_starts(gained)
         if is_first:
             self._repeat_requests(recreated)
-        if lost or gained or was_revoking or not self._partitions:
+        if lost or has_gained or was_revoking or not self._partitions:
             self._events.append(RebalanceEvent("assigned", tuple(starts)))
 
     def _end_rebalance(self, assigned: Set[TopicPartition], recreated: Set[str]) -> list[TopicPartition]:
@@ -480,12 +476,6 @@ class ConsumerState:
             return True
         # A member epoch also rises while the member keeps its partitions, so it shows no other reader.
         return assigned.group_protocol == pb.GROUP_PROTOCOL_CONSUMER and offset <= progress.reached
-
-    def _commit_starts(self, gained: Mapping[TopicPartition, int]) -> None:
-        """Commit where partitions start with "latest". A node before release 0.6.0 does not do that by itself."""
-        known = {tp: offset for tp, offset in gained.items() if offset != UNKNOWN}
-        if known and self._config.is_member and self._config.offset_reset == "latest":
-            self._outbox.append(_commit_request(self._next_id(), known))
 
     def _find_recreated(self, topic_ids: Mapping[str, bytes], topics: Set[str]) -> set[str]:
         """Remember the ids of the assigned `topics`, and return those that had another one."""

@@ -364,7 +364,7 @@ class ConsumeStream(ReconnectingStream[pb.ConsumeResponse]):
         if is_wanted and first.assigned.group_protocol != pb.GROUP_PROTOCOL_CONSUMER and not self._has_warned:
             self._has_warned = True
             log.warning(
-                "%s uses the classic protocol for group %s: the consumer protocol needs upgraded nodes, the feature "
+                "%s uses the classic protocol for group %s: the consumer protocol needs the feature "
                 'group.version=1, and "consumer" in group.coordinator.rebalance.protocols',
                 address,
                 self._config.group_id,

@@ -56,8 +56,6 @@ _SECURITY_FINDINGS: Final = "odradek.security.findings"
 _WHY_NOT_COMPILED: Final = "odradek.why.not.compiled"
 _STORAGE_PROBLEMS: Final = "odradek.storage.problems"
 _HTTP_ACCESS: Final = "odradek.http.access"
-_HTTP_OF_0_3: Final = "release 0.3.0, whose HTTP listener may hand out records unless odradek.http.api=off"
-"""That release has the API in a cluster of any age, and does not report who may use it."""
 _CALLS_AT_ONCE: Final = 16
 _PROBES: Final = 3
 """The quorum is probed several times, because a coordinator shard is briefly leaderless when its leader changes."""
@@ -200,7 +198,6 @@ class _FactFinder:
         statuses = await self._asked("the settings and links of the nodes", self._admin.list_nodes(), [])
         conditions = all_conditions(self._facts.conditions, statuses)
         self._facts = replace(self._facts, statuses=tuple(statuses), conditions=conditions)
-        self._http_access |= {one.node_id: _HTTP_OF_0_3 for one in statuses if one.version == "0.3.0"}
 
     async def of_topics(self) -> None:
         partitions, hidden = await self._asked("the partitions", _partitions(self._admin), ((), []))
@@ -258,11 +255,10 @@ class _FactFinder:
         self._facts = replace(self._facts, progress=progress)
 
 
-async def _progress(admin: Admin) -> ProgressReport | None:
-    """Read how far backups, a standby and copies are. None from a node before 0.5.0. Raises OdradekError."""
-    async for config in admin.list_configs(ConfigResource.cluster(), [REPORT]):
-        return ProgressReport.decode(config.value or "")
-    return None
+async def _progress(admin: Admin) -> ProgressReport:
+    """Read how far backups, a standby and copies are. Raises OdradekError."""
+    (config,) = await all_of(admin.list_configs(ConfigResource.cluster(), [REPORT]))
+    return ProgressReport.decode(config.value or "")
 
 
 async def _security(admin: Admin, node_id: int) -> list[DoctorFinding]:
@@ -282,7 +278,7 @@ async def _security(admin: Admin, node_id: int) -> list[DoctorFinding]:
 
 
 async def _read_report(admin: Admin, node_id: int, name: str) -> str | None:
-    """Read what a node reports as a setting. None if its release has no such report. Raises OdradekError."""
+    """Read what a node reports as a setting. None if it lists no such setting. Raises OdradekError."""
     async for config in admin.list_configs(ConfigResource.node(node_id), [name]):
         return config.value or ""
     return None
@@ -367,8 +363,6 @@ async def _voters(admin: Admin) -> tuple[QuorumVoter, ...] | None:
 async def _partitions(admin: Admin) -> tuple[tuple[PartitionFact, ...], list[Topic]]:
     """Return all partitions, and the topics that are hidden while they are filled."""
     partitions, topics = await partition_facts(admin)
-    if not all(one.min_in_sync_replicas for one in topics):  # an earlier release lists no configs
-        topics = await _for_each([one.name for one in topics], admin.get_topic)
     return partitions, [one for one in topics if RESTORE_ID in one.configs]
 
 
@@ -405,7 +399,7 @@ async def _group_names(admin: Admin) -> list[str]:
     groups = await all_of(admin.list_groups())
     lags, ranks = {}, {"stable": 1, "empty": 2, "dead": 2}
     if len(groups) > MAX_GROUPS:
-        with suppress(OdradekError):  # as from a node before 0.4.0
+        with suppress(OdradekError):  # the lags only decide the order
             lags = {one.group_id: one.lag.records async for one in admin.list_group_lags()}
     groups.sort(key=lambda one: (ranks.get(one.state, 0), -lags.get(one.group_id, 0)))
     return [one.group_id for one in groups if one.protocol_type in ("consumer", "share", "streams", "")]

@@ -38,15 +38,12 @@ async def min_in_sync_of(admin: Admin, topics: Iterable[str]) -> dict[str, int]:
 
 
 async def partition_facts(admin: Admin) -> tuple[tuple[PartitionFact, ...], list[Topic]]:
-    """Look up all partitions, and all topics with their configs, as far as the node's release lists these.
+    """Look up all partitions, and all topics with their configs.
 
     As on the nodes, min.insync.replicas is capped at the replicas before any move."""
     partitions = await all_of(admin.list_partitions())
     topics = await all_of(admin.list_topics(include_configs=True))
     needed = {one.name: one.min_in_sync_replicas for one in topics}
-    if 0 in needed.values():  # from an earlier release
-        replicated = {one.topic for one in partitions if len(one.replicas) > 1}
-        needed = dict.fromkeys(replicated, -1) | await min_in_sync_of(admin, replicated)
     found = []
 
     def convert() -> Steps[None]:

@@ -168,7 +168,7 @@ def _advice_on_stop(queue: Queue, stop: QueueStop) -> str:
 
 
 def _deaths(queue: Queue, now_ms: int) -> Iterator[DoctorFinding]:
-    """Find messages that have failed or expired lately. A node before 0.5.0 reports no times, so it gets the note."""
+    """Find messages that have failed or expired lately."""
     name = printable(queue.name)
     counts = queue.counts
     has_failed = _is_news(counts.last_failure_ms, now_ms)

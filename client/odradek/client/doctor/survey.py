@@ -69,10 +69,10 @@ def _trouble(condition: NodeCondition) -> tuple[bool, int]:
 
 
 async def _condition_in(call: Awaitable[ListNodesResponse]) -> NodeCondition | None:
-    """Await a ListNodes for one node. None if the node does not answer, refuses, or is too old to tell."""
+    """Await a ListNodes for one node. None if the node does not answer, or refuses."""
     try:
         async with asyncio.timeout(_TIMEOUT_S):
             answer = await call
     except (OdradekError, TimeoutError):
         return None
-    return status_of(answer.nodes[0]).condition if len(answer.nodes) == 1 else None
+    return status_of(answer.nodes[0]).condition

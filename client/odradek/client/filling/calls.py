@@ -68,13 +68,7 @@ class Calls:
                     raise from_reason("LEADER_NOT_AVAILABLE", f"topic {topic.name} is offline")
             return found
 
-        try:
-            snapshot = await self._repeat(attempt)
-        except OdradekError as error:
-            if error.status == "UNIMPLEMENTED":
-                error.message = "backups need release 0.3.0 or later on all nodes"
-            raise
-        return snapshot
+        return await self._repeat(attempt)
 
     async def send(self, request: GrpcRequest[ResponseT]) -> ResponseT:
         async def attempt() -> ResponseT:

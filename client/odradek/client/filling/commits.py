@@ -4,17 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from itertools import islice
-from typing import Final
 
-from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import Calls
 from odradek.proto.packed_commits import COMMITS_AT_ONCE
 from odradek.v1.backup_service_pb2 import RestoreCommitsRequest, TransactionCommit
-
-_OLD_NODE: Final = (
-    "the outcomes of transactions are left out, because not all nodes are up with release 0.5.0 or later:"
-    " a Flink job with an exactly-once sink cannot start from its savepoint"
-)
 
 
 async def replace_commits(calls: Calls, commits: Iterable[TransactionCommit]) -> None:
@@ -23,12 +16,6 @@ async def replace_commits(calls: Calls, commits: Iterable[TransactionCommit]) ->
     Call it before the topics open, also without commits: Flink goes on after a lost commit, not an unknown one.
     """
     rest = iter(commits)
-    try:
-        await calls.send(RestoreCommitsRequest(commits=islice(rest, COMMITS_AT_ONCE), replaces=True))
-    except OdradekError as error:
-        if error.status != "UNIMPLEMENTED":
-            raise
-        calls.tell_once(_OLD_NODE)
-        return
+    await calls.send(RestoreCommitsRequest(commits=islice(rest, COMMITS_AT_ONCE), replaces=True))
     while some := list(islice(rest, COMMITS_AT_ONCE)):
         await calls.send(RestoreCommitsRequest(commits=some))

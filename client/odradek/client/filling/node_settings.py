@@ -19,8 +19,6 @@ HIDDEN: Final = "(hidden)"
 
 def differences(source_nodes: Sequence[Mapping[str, str]], target: ClusterSnapshot) -> list[str]:
     """Return a line for each setting in which a node of the source differs from the target."""
-    if any(source_nodes) and not target.node_settings:
-        return ["the settings of the nodes are not compared, because the target runs a release before 0.5.0"]
     lines = []
     for name, ours in sorted(target.node_settings.items()):
         theirs = sorted({one[name] for one in source_nodes if name in one})

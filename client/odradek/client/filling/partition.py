@@ -30,7 +30,7 @@ _PAUSE_S: Final = 0.05
 
 @dataclass(frozen=True, slots=True)
 class LogEnd:
-    """The offset after a log's last record, and the transactions that are open there. Nodes before 0.5.0 name none."""
+    """The offset after a log's last record, and the transactions that are open there."""
 
     offset: int
     open_transactions: Sequence[OpenTransaction]

@@ -1,7 +1,7 @@
 """Finds out what listens at an address that does not serve the gRPC API, to tell the user which address does.
 
 A node's Kafka and controller listeners answer an HTTP OPTIONS request with their kind and the node's gRPC address.
-Apache Kafka and earlier releases are recognised by their answer to ApiVersions. No login is sent."""
+Apache Kafka is recognised by its answer to ApiVersions. No login is sent."""
 
 from __future__ import annotations
 

@@ -543,7 +543,7 @@ class RecordAccumulator:
             del self._waiting[topic]
 
     def on_denied(self, error: OdradekError) -> None:
-        """Fail all pending records because access was denied, except in partitions that have a batch in flight."""
+        """Fail all pending records after a refusal of the client, except in partitions that have a batch in flight."""
         for topic in list(self._waiting):
             self._fail_waiting(topic, len(self._waiting[topic]), error)
         for queue in list(self._active):

@@ -13,6 +13,7 @@ from functools import partial
 from typing import Any, Final
 
 from odradek.client.connection.cluster import ClusterConnection
+from odradek.client.connection.node_link import TOO_OLD
 from odradek.client.connection.rpc import rpc_of
 from odradek.client.errors import AccessDeniedError, InvalidRecordError, OdradekError, from_proto, from_reason
 from odradek.client.outgoing.encoding import BatchIdentity
@@ -250,7 +251,7 @@ class Sender:
         try:
             response = await self._connection.call(METADATA, request, timeout_ms=LOOK_UP_TIMEOUT_MS)
         except OdradekError as error:
-            if isinstance(error, AccessDeniedError):
+            if isinstance(error, AccessDeniedError) or error.reason == TOO_OLD:
                 self._accumulator.on_denied(error)
             elif (
                 self._cluster.last_error is None and error.reason != "UNAVAILABLE"

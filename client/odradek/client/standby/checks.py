@@ -5,8 +5,6 @@ The functions raise StandbyError and OdradekError.
 
 from __future__ import annotations
 
-from typing import Final
-
 from odradek.client.backup.location.archive import Backup, BackupError
 from odradek.client.backup.restoring.access import is_guarded
 from odradek.client.backup.snapshots import has_topics, is_continued
@@ -23,8 +21,6 @@ from odradek.v1 import config_service_pb2 as config_pb
 from odradek.v1.backup_service_pb2 import ClusterSnapshot
 from odradek.v1.cluster_service_pb2 import ListNodesRequest
 
-_EARLIER_RELEASES: Final = ("", "0.3.0", "0.4.0")
-
 
 async def check_standby(calls: Calls, state: StandbyState, backup: Backup) -> None:
     """Refuse a cluster that cannot take a backup's records as a standby."""
@@ -37,11 +33,9 @@ async def check_standby(calls: Calls, state: StandbyState, backup: Backup) -> No
         raise StandbyError(
             f"the source has a topic {STAGING_TOPIC}, whose name a standby needs: delete it there"
         )
-    nodes = [one for one in (await calls.send(ListNodesRequest())).nodes if one.reachable]
-    if any(one.version in _EARLIER_RELEASES for one in nodes):
-        raise StandbyError("a standby needs release 0.5.0 or later on all its nodes")
     if is_guarded(source):
-        brokers = [one.node_id for one in nodes if one.is_broker]
+        nodes = (await calls.send(ListNodesRequest())).nodes
+        brokers = [one.node_id for one in nodes if one.reachable and one.is_broker]
         await _check_access(calls, state.snapshot, brokers)
 
 

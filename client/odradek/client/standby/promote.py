@@ -307,10 +307,6 @@ class Promote:
         """Return whether the location has got the note."""
         if self._archive is None:
             return False
-        if not backup.manifest.snapshot.node_settings:  # which release 0.4.0 does not save
-            self._tell(
-                "a `backup create` of release 0.4.0 knows no promotion: stop the first site's yourself"
-            )
         try:
             await note_promotion(self._archive, backup.manifest.snapshot, state.snapshot)
         except OSError as error:

@@ -1,13 +1,12 @@
 """The hidden topic in which a standby keeps the parts of a backup that are not in its copies.
 
 Its records are encrypted, because they have password hashes and the records of all topics, and gRPC clients can read a
-hidden topic. The key is in a note, which only GetSnapshot returns. So nodes of any release guard them alike.
+hidden topic. The key is in a note, which only GetSnapshot returns.
 
 The log has chunks, and after those of each backup an *index*, which makes them count. The key of every record says
 where the newest complete index is, so a reader needs only the last record to find it.
 
-The topic has the restore id of a copy whose source has no id. So a promotion fences it like any copy, and the commands
-of release 0.5.0, which would leave it outdated, delete it.
+The topic has the restore id of a copy whose source has no id. So a promotion fences it like any copy.
 """
 
 from __future__ import annotations

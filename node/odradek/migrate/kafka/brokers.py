@@ -32,7 +32,7 @@ class SourceBrokers:
         self._values: dict[int, dict[str, str]] = {}
         self._refusal = ""
         self.amqp_definition_count: int | None = None
-        """The exchanges, bindings and policies of an Odradek, if it tells. Releases before 0.5.0 do not."""
+        """The exchanges, bindings and policies of an Odradek, if it tells."""
         self.sns_topic_count = 0
 
     async def read(self) -> None:

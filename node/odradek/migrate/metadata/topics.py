@@ -130,7 +130,6 @@ class MovingTopics:
         self.problems: dict[str, Problem] = {}
         self.unavailable: dict[str, TryAgainError] = {}
         self._refused: dict[str, Problem] = {}
-        self._can_raise_epochs = True
 
     def keys(self, names: Iterable[str]) -> list[Key]:
         return [(name, one.partition_index) for name in names for one in self._source.topics[name].partitions]
@@ -368,7 +367,7 @@ class MovingTopics:
         counts = {name: len(one.partitions) for name, one in self.present.items()}
         online = self.moving.keys() - {one.name for one in self.snapshot.offline_topics}
         if short := sorted(one for one in online if counts.get(one, 0) < len(self.keys([one]))):
-            # For `finish --force`. This fails while a node has an earlier release.
+            # For `finish --force`.
             await self.set_notes(
                 {f"brokers {self._source.cluster_id}": json.dumps([*self._source.brokers.values()])}
             )
@@ -388,9 +387,8 @@ class MovingTopics:
             if wanted != dict(self.present[name].configs):
                 changed[name] = wanted
         await set_topics(self._target, changed)
-        if self._can_raise_epochs:  # a refusal can take long, so only the opening tries again
-            epochs = {name: self._source_epoch(name) for name in self.moving}
-            self._can_raise_epochs = await raise_lagging_epochs(self._target, self.snapshot.topics, epochs)
+        epochs = {name: self._source_epoch(name) for name in self.moving}
+        await raise_lagging_epochs(self._target, self.snapshot.topics, epochs)
 
     def _source_epoch(self, name: str) -> int:
         """Return a topic's highest leader epoch at the source, or 0 if the source was not asked."""

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import shutil
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -11,7 +12,15 @@ from tests.support.security.secured import secured
 from tests.support.waiting import until
 from tests.unit.client.fake_node import FakeNode
 
-from odradek.client import Admin, NodeUnavailableError, Security
+from odradek.client import (
+    Admin,
+    Consumer,
+    NodeUnavailableError,
+    OdradekError,
+    Producer,
+    QueueConsumer,
+    Security,
+)
 from odradek.client.connection import cluster, node_link
 from odradek.client.connection.cluster import ClusterConnection
 from odradek.client.connection.rpc import rpc_of
@@ -31,8 +40,8 @@ def _short_pauses(monkeypatch):
     monkeypatch.setattr(ClusterConnection, "backoff_ms", lambda *_: 5)
 
 
-class OldNode(FakeNode):
-    """Serves whatever cluster a call names, as release 0.4.0 does, and notes which it was itself."""
+class TrustingNode(FakeNode):
+    """Serves whatever cluster a call names, so that only the client checks it, and notes which it was itself."""
 
     def __init__(self, cluster_id):
         super().__init__(cluster_id)
@@ -50,15 +59,40 @@ class OldNode(FakeNode):
         await self.start()
 
 
+@pytest.mark.parametrize(
+    ("client", "use"),
+    [
+        (Admin, lambda admin: admin.create_queue("jobs", ordered=True)),
+        (Producer, lambda producer: producer.publish("t", b"a")),
+        (partial(Consumer, topics=["t"]), anext),
+        (partial(QueueConsumer, queue="jobs"), anext),
+    ],
+)
+async def test_a_node_that_is_too_old_is_refused(client, use):
+    async with FakeNode() as node:
+        node.version = "0.5.0"
+        with pytest.raises(OdradekError, match=r"runs release 0\.5\.0, and this client needs 0\.6\.0"):
+            async with client(node.address) as opened:
+                await use(opened)
+
+
 async def test_an_advertised_address_cannot_decide_the_cluster():
-    async with OldNode("a") as given, OldNode("b") as other, ClusterConnection(given.address) as client:
+    async with (
+        TrustingNode("a") as given,
+        TrustingNode("b") as other,
+        ClusterConnection(given.address) as client,
+    ):
         with pytest.raises(NodeUnavailableError, match="belongs to cluster b, not a"):
             await client.call_at(other.address, METADATA, REQUEST)
         assert other.served == []
 
 
 async def test_a_node_that_is_replaced_behind_an_advertised_address_gets_no_call():
-    async with OldNode("a") as given, OldNode("a") as other, ClusterConnection(given.address) as client:
+    async with (
+        TrustingNode("a") as given,
+        TrustingNode("a") as other,
+        ClusterConnection(given.address) as client,
+    ):
         await client.call_at(other.address, METADATA, REQUEST)
         client.learn([other.address])
         await other.replace("b", client)
@@ -71,7 +105,11 @@ async def test_a_node_that_is_replaced_behind_an_advertised_address_gets_no_call
 
 
 async def test_the_client_follows_its_given_address_only_when_its_cluster_is_gone():
-    async with OldNode("a") as given, OldNode("a") as other, ClusterConnection(given.address) as client:
+    async with (
+        TrustingNode("a") as given,
+        TrustingNode("a") as other,
+        ClusterConnection(given.address) as client,
+    ):
         await client.call_at(other.address, METADATA, REQUEST)
         client.learn([other.address])
         await given.replace("b", client)
@@ -87,9 +125,9 @@ async def test_the_client_follows_its_given_address_only_when_its_cluster_is_gon
 @pytest.mark.ci
 async def test_one_of_three_given_addresses_does_not_move_the_client():
     async with (
-        OldNode("a") as one,
-        OldNode("a") as two,
-        OldNode("a") as three,
+        TrustingNode("a") as one,
+        TrustingNode("a") as two,
+        TrustingNode("a") as three,
         ClusterConnection(f"{one.address},{two.address},{three.address}") as client,
     ):
         for node in one, two, three:
@@ -129,7 +167,14 @@ async def test_the_present_cause_is_logged_and_repeated(monkeypatch, caplog):
         with pytest.raises(NodeUnavailableError):
             await client.call_at(other.address, METADATA, REQUEST)
 
-    async with OldNode("a") as given, OldNode("b") as other, ClusterConnection(given.address) as client:
+    async with (
+        TrustingNode("a") as given,
+        TrustingNode("b") as other,
+        ClusterConnection(given.address) as client,
+    ):
+        await client.call(METADATA, REQUEST)
+        await given.stop()
+        await until(lambda: not client._link(given.address).is_ready)
         await fail()
         await fail()
         await other.stop()
@@ -222,7 +267,7 @@ async def test_a_remote_node_is_reached_through_grpc_proxy_and_a_local_one_direc
         writer.write(b"HTTP/1.0 200 OK\r\n\r\n")
         await asyncio.gather(copy(reader, to_node), copy(from_node, writer), return_exceptions=True)
 
-    async with await asyncio.start_server(tunnel, "127.0.0.1", 0) as proxy, OldNode("a") as node:
+    async with await asyncio.start_server(tunnel, "127.0.0.1", 0) as proxy, TrustingNode("a") as node:
         for name in ("no_proxy", "no_grpc_proxy"):
             monkeypatch.delenv(name, raising=False)
         monkeypatch.setenv("grpc_proxy", f"http://127.0.0.1:{proxy.sockets[0].getsockname()[1]}")

@@ -29,21 +29,6 @@ def state():
     return state
 
 
-async def test_a_message_of_an_ended_stream_of_an_old_node_keeps_its_credit_and_settles_no_other(state):
-    connect(state, 3)
-    running, settling = state.take(), settle(state, state.take())
-    state.on_disconnected()
-    assert "has ended" in settling.result() and state.take() is None
-    assert connect(state, 1) == 2
-    again = state.take()
-    assert "has ended" in settle(state, running).result()
-    assert state.take_requests(0) == [pb.ReceiveRequest(credit=3)]
-    result = settle(state, again)
-    assert [list(one.ids) for one in state.take_requests(0)[0].settlements] == [[1]]
-    state.on_response(pb.ReceiveResponse(settled=[{"ids": [1], "outcome": pb.OUTCOME_ACCEPT}]))
-    assert result.result() is None
-
-
 async def test_a_new_stream_takes_over_messages_and_their_unanswered_accepts(state):
     state.first_request()
     delivery = {"first_id": 7, "receipt": b"r", "records": [{"offset": offset} for offset in range(4)]}

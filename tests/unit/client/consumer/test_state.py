@@ -154,15 +154,6 @@ def test_a_commit_waits_for_the_first_assignment():
     assert told(state) == ["commit #1 0:5"]
 
 
-def test_where_latest_begins_is_committed():
-    """Else, if the stream broke before the first commit, the next would begin behind what came meanwhile."""
-    state = member(assigned((0, 40), (1, -1)), offset_reset="latest")
-    assert told(state) == ["commit #1 0:40"]
-    state.on_response(committed(1, (0, "")))
-    state.on_response(assigned((0, 40), (1, -1)))
-    assert told(state) == []
-
-
 # -- seeking
 
 
@@ -316,10 +307,9 @@ def test_a_member_that_kept_its_place_reads_on_behind_the_last_record():
 
 def test_a_member_that_kept_its_place_does_not_skip():
     state = member(assigned((0, 10)), offset_reset="latest")
-    told(state)
     state.on_disconnected()
     state.on_response(assigned((0, 15)))
-    assert "seek #2 0:10" in told(state)
+    assert "seek #1 0:10" in told(state)
 
 
 def test_after_a_rebalance_what_others_committed_counts():
@@ -460,22 +450,13 @@ def test_without_a_group_a_successor_is_read_from_its_start_unless_it_may_have_b
 # -- offset resets
 
 
-def test_a_reset_is_logged_and_committed_and_no_commit_goes_back_to_deleted_records(caplog):
+def test_a_reset_is_logged_and_no_commit_goes_back_to_deleted_records(caplog):
     state = member(assigned((0, 3)), records(0, [3, 4]), offset_reset="latest", auto_commit=False)
-    assert take(state) == [3, 4] and told(state) == ["commit #1 0:3"]
+    assert take(state) == [3, 4]
     state.on_response(reset(0, 20))
     state.commit(None, Told())
-    assert told(state) == ["commit #2 0:20", "commit #3 0:20"]
+    assert told(state) == ["commit #1 0:20"]
     assert caplog.messages == ["partition 0 of topic t has no offset 5: the consumer skips to offset 20"]
-
-
-def test_a_reset_after_a_seek_leaves_the_offset_of_the_group():
-    state = member(assigned((0, 15)), offset_reset="latest")
-    state.seek(T0, Position.at(0), Told())
-    state.on_response(seeked(2, 0, 0))
-    told(state)
-    state.on_response(reset(0, 20))
-    assert told(state) == []
 
 
 def test_offsets_that_were_truncated_are_acknowledged_anew():

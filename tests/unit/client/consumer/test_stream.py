@@ -18,7 +18,9 @@ from odradek.client.consumer.state import ConsumerState
 from odradek.client.consumer.stream import RETRIES_MAX, ConsumeStream
 from odradek.client.errors import NodeUnavailableError, UnknownTopicError
 from odradek.client.records import TopicPartition
+from odradek.common.version import VERSION
 from odradek.v1 import record_service_pb2 as pb
+from odradek.v1.cluster_service_pb2 import GetClusterResponse
 
 
 class Learning(ClusterConnection):
@@ -160,7 +162,8 @@ async def test_streams_that_end_just_before_a_write_are_retried_without_a_limit(
     monkeypatch.setattr(consumer_stream, "CONSUME", late)
     server = grpc.server(ThreadPoolExecutor(1))
     methods = {"Consume": grpc.stream_stream_rpc_method_handler(stopping)}
-    identifying = {"GetCluster": grpc.unary_unary_rpc_method_handler(lambda *_: b"")}
+    identity = GetClusterResponse(version=VERSION).SerializeToString()
+    identifying = {"GetCluster": grpc.unary_unary_rpc_method_handler(lambda *_: identity)}
     server.add_generic_rpc_handlers(
         [
             grpc.method_handlers_generic_handler("odradek.v1.RecordService", methods),

@@ -52,9 +52,8 @@ def test_a_setting_of_the_authorizer_does_not_matter_without_one():
     assert not differences([{EVERYONE: "true"}], cluster({EVERYONE: "false"}))
 
 
-def test_an_earlier_release_gives_no_values():
+def test_an_old_backup_without_values_shows_no_difference():
     assert not differences([{}], cluster({"num.partitions": "1"}))
-    assert "not compared" in differences([{"num.partitions": "1"}], cluster({}))[0]
 
 
 def test_what_a_restore_brings_is_no_difference():

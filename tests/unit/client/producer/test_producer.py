@@ -413,24 +413,20 @@ async def test_a_producer_that_is_not_closed_warns(deaf):
         gc.collect()
 
 
-@pytest.mark.parametrize("wrong", ["given", "advertised"])
-async def test_a_wrong_address_is_in_the_log_and_in_the_error(wrong, caplog):
-    async with a_log() as (log, node):
-        async with FakeNode() as gone:
-            log.nodes[1] = gone
-        node.node_id = 2
-        address = (gone if wrong == "given" else node).address
-        for timeout_ms in (
-            300,
-            3000,
-            30_000,
-        ):  # the next one only if the machine was too slow to be refused in time
-            caplog.clear()
-            async with Producer(address, delivery_timeout_ms=timeout_ms) as producer:
-                with pytest.raises(DeliveryTimeoutError) as raised:
-                    await producer.publish("t", b"v")
-            if "refused" in str(raised.value):
-                break
+async def test_a_wrong_address_is_in_the_log_and_in_the_error(caplog):
+    async with FakeNode() as gone:
+        pass
+    for timeout_ms in (
+        300,
+        3000,
+        30_000,
+    ):  # the next one only if the machine was too slow to be refused in time
+        caplog.clear()
+        async with Producer(gone.address, delivery_timeout_ms=timeout_ms) as producer:
+            with pytest.raises(DeliveryTimeoutError) as raised:
+                await producer.publish("t", b"v")
+        if "refused" in str(raised.value):
+            break
     raised.match(f"{gone.address}.*refused")
     assert [text.startswith(f"no answer from {gone.address}") for text in caplog.messages] == [True]
 

@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 from tests.support.places import ROOT
 
-from odradek.client.backup.location import archive
 from odradek.node.amqp import arguments
 from odradek.node.amqp.errors import AmqpError
 from odradek.node.aws.sqs import attribute_rules
@@ -94,15 +93,6 @@ def test_an_option_that_release_0_5_0_would_ignore_needs_a_later_level():
     rows |= {name: new_sqs_queue("q.fifo", {name: "1"}, {}, 0) for name in NEW_ATTRIBUTES}
     ignored = [name for name, row in rows.items() if row_level(row) <= RELEASES["0.5.0"].level]
     assert ignored == [], "`cluster/data_format.row_level` must return the open level for these"
-
-
-def test_an_argument_that_release_0_5_0_would_ignore_needs_a_later_backup_format():
-    """A restore validates configs and SQS attributes, but stores AMQP arguments as they are."""
-    for name in NEW_ARGUMENTS:
-        manifest = archive.BackupManifest()
-        manifest.snapshot.amqp.queues.add(key="amqp.q", arguments=with_argument(name))
-        advice = f"`_format_of` in `client/backup/location/archive` must return a new format for {name}"
-        assert archive._format_of(manifest) > archive.AWS_FORMAT, advice
 
 
 @pytest.mark.parametrize(

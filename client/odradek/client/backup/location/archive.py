@@ -8,8 +8,6 @@
 A chunk is named by its content, so backups share it. A manifest names all chunks that its backup needs, and is written
 when they are durable. A single backup writes it empty at its start too, so one that was cut off shows as such. The
 service does not, or its location would seldom end with a backup that can be restored.
-
-A manifest has the lowest format that its content allows, so that backups remain usable after a rollback.
 """
 
 from __future__ import annotations
@@ -29,24 +27,16 @@ from typing import Final, NamedTuple, TypeVar
 from google.protobuf import json_format
 
 from odradek.client.backup.location.catalog import Catalog, find_backups, manifest_name
-from odradek.client.backup.location.rules import rules_in
 from odradek.common.object_store.store import ArchivedFileError, ObjectStore, StoreUnavailableError
 from odradek.proto.kafka.record_batch import InvalidBatchError, iter_headers
 from odradek.v1.backup_service_pb2 import BackupChunk, BackupManifest
 
 T = TypeVar("T")
 
-FORMAT: Final = 1
-PARTIAL_FORMAT: Final = 2
-"""Of a backup with `offline_topics`. Release 0.3.0 would take it for whole, and prune those that have the topics."""
-AMQP_FORMAT: Final = 3
-"""Of a backup with AMQP queues, exchanges or bindings. Release 0.3.0 would restore their topics without them."""
-RULES_FORMAT: Final = 4
-"""Of a backup with one of the queue `rules`. Release 0.4.0 would restore the queues without them."""
-PACKED_FORMAT: Final = 5
-"""Of a backup by `--every`, or with packs or chunk lists. Release 0.4.0 would miss records, and prune by count."""
-AWS_FORMAT: Final = 6
-"""Of a backup with SQS queues or SNS topics. Release 0.4.0 would restore the queues as plain topics."""
+FORMAT: Final = 6
+"""The format of new backups. Those of formats 1 to 5 have a part of its fields, and are read alike.
+
+Raise it when the last release would restore a new backup without an error, and lose something of it."""
 CUT_OFF: Final = "it was cut off, or is still running"
 CHUNKS_AT_ONCE: Final = 4
 """How many tasks of a command may hold chunks. Each needs up to three times the size of one."""
@@ -173,20 +163,6 @@ def is_unreadable(error: OSError) -> bool:
     return isinstance(error, ArchivedFileError) or error.errno in _OF_BAD_FILE
 
 
-def _format_of(manifest: BackupManifest) -> int:
-    """Return the lowest format that keeps each release from misreading the backup."""
-    snapshot = manifest.snapshot
-    if snapshot.aws.ByteSize():
-        return AWS_FORMAT
-    if manifest.interval_ms or manifest.chunk_lists or any(one.pack for one in manifest.chunks):
-        return PACKED_FORMAT
-    if any(rules_in(snapshot)):
-        return RULES_FORMAT
-    if snapshot.amqp.ByteSize():
-        return AMQP_FORMAT
-    return PARTIAL_FORMAT if snapshot.offline_topics else FORMAT
-
-
 class Archive:
     """Reads and writes the backups of a store. A failure of the store is raised as an OSError."""
 
@@ -225,8 +201,8 @@ class Archive:
             version, body = await _twice(self._read_manifest, manifest_name(backup_id))
         except BackupError as error:
             return Backup(backup_id, manifest, str(error))
-        if version not in range(FORMAT, AWS_FORMAT + 1):
-            problem = f"it has format {version}, and this release reads up to {AWS_FORMAT}"
+        if version not in range(1, FORMAT + 1):
+            problem = f"it has format {version}, and this release reads up to {FORMAT}"
             return Backup(backup_id, manifest, problem)
         fields = json.loads(body)
         if not with_chunks:  # most of the work is for them
@@ -297,13 +273,12 @@ class Archive:
 
     async def write(self, backup_id: str, manifest: BackupManifest) -> int:
         """Store a manifest without its listed chunks, and return the file's size."""
-        version = _format_of(manifest)
         body = json_format.MessageToJson(
             with_entries(manifest, [one for one in manifest.chunks if not one.chunk_list]),
             preserving_proto_field_name=True,
             indent=None if manifest.interval_ms else 1,
         ).encode()
-        content = f"odradek-backup {version} {sha256(body).hexdigest()}\n".encode() + body
+        content = f"odradek-backup {FORMAT} {sha256(body).hexdigest()}\n".encode() + body
         # The empty manifest of a single backup must not arrive after the whole one. The service writes only once.
         write = self.write_file if manifest.interval_ms else self.write_in_order
         await write(manifest_name(backup_id), content)

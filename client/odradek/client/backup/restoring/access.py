@@ -21,7 +21,7 @@ def is_guarded(source: ClusterSnapshot) -> bool:
 
 
 def _denies_by_default(source: ClusterSnapshot) -> bool:
-    """Releases before 0.5.0 do not save the setting."""
+    """Whether the cluster refuses what no ACL allows. A backup from before release 0.5.0 lacks the setting."""
     return ALLOW_EVERYONE in source.node_settings and not is_true(source.node_settings, ALLOW_EVERYONE)
 
 

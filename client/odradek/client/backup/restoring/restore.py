@@ -16,7 +16,6 @@ from dataclasses import replace
 from typing import Final, NamedTuple, TypeVar
 
 from odradek.client.backup.location.archive import CHUNKS_AT_ONCE, Archive, Backup, BackupError
-from odradek.client.backup.location.rules import amqp_rules, native_rules
 from odradek.client.backup.restoring.access import check_access, check_topic_access
 from odradek.client.backup.restoring.amqp import RestoredAmqp
 from odradek.client.backup.restoring.aws import RestoredAws, add_unsaved_queues
@@ -30,7 +29,7 @@ from odradek.client.backup.restoring.lifted_limits import undoing_commands
 from odradek.client.backup.restoring.plan import PartitionPlan, RestorePlan
 from odradek.client.backup.restoring.schemas import RestoredSchemas
 from odradek.client.backup.restoring.selection import TopicSelection
-from odradek.client.backup.snapshots import group_settings, has_policy, queue_topics, tiered_topics
+from odradek.client.backup.snapshots import has_policy, queue_topics, tiered_topics
 from odradek.client.errors import OdradekError, UnknownTopicError
 from odradek.client.filling.batches import RANGE_MAX, Renumbering
 from odradek.client.filling.calls import Calls, Progress, for_each
@@ -43,7 +42,7 @@ from odradek.client.filling.cluster import (
     set_quotas,
 )
 from odradek.client.filling.commits import replace_commits
-from odradek.client.filling.epochs import highest_epoch, notes_on_rollback, raise_lagging_epochs
+from odradek.client.filling.epochs import highest_epoch, raise_lagging_epochs
 from odradek.client.filling.node_settings import differences, differences_after_restore
 from odradek.client.filling.opening import FilledTopic, open_topics
 from odradek.client.filling.partition import FillingPartition
@@ -77,13 +76,9 @@ from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.proto.standby import FENCED, FOLLOWED
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import topic_service_pb2 as topic_pb
-from odradek.v1.cluster_service_pb2 import ListNodesRequest
 
 _Id = TypeVar("_Id", RestoreId, RestoreId | None)
 
-_OLD_RELEASES: Final = ("", "0.3.0")
-"""They assign a topic to members while it is being restored, and take no `QueueNotes`."""
-_RELEASES_WITHOUT_RULES: Final = (*_OLD_RELEASES, "0.4.0")
 _FIXED_FOR_QUEUES: Final = ("cleanup.policy", "retention.bytes", "retention.ms")
 """In the topic of an AMQP or SQS queue, other values would delete unfinished messages."""
 _CRC_BITS: Final = 32
@@ -203,7 +198,6 @@ class Restore:
         awaited = target.queue_notes.awaited_topics
         self._awaited = [one for one in awaited if one.topic in self._names and QUEUE_ENABLE in one.configs]
         self._host_count = 0
-        self._has_old_nodes = False
         self._expiries: Mapping[str, TopicExpiry] = {}
         self._lifted: dict[str, dict[str, str]] = {}  # by topic, the limits that `keep_expired` has removed
         self.brings_commits = True
@@ -224,37 +218,17 @@ class Restore:
             old_names = {new: old for old, new in self._options.topics.items()}
             restored = {name: old_names.get(name, name) for name in self._names - {SCHEMAS_TOPIC}}
             check_topic_access(self._source, self._target, restored)
-        nodes = (await self._calls.send(ListNodesRequest())).nodes
-        self._has_old_nodes = any(one.reachable and one.version in _OLD_RELEASES for one in nodes)
-        if self._has_old_nodes and (self.amqp.rows.ByteSize() or SCHEMAS_TOPIC in self._names):
-            raise BackupError(
-                "the backup has schemas, or AMQP queues or exchanges, which need release 0.4.0 on all nodes"
-            )
-        if any(one.reachable and one.version in _RELEASES_WITHOUT_RULES for one in nodes):
-            self._refuse_rules()
-        self.notes += await notes_on_rollback(self._calls)
         self.notes += self.amqp.check()
         self.notes += self.aws.notes
         if self._options.topics:
             self.notes += self._groups.notes_on_rules()
         is_in_use = bool(self._options.topics) or self._options.is_promotion
-        await self._groups.check(allows_members=is_in_use and not self._has_old_nodes)
+        await self._groups.check(allows_members=is_in_use)
         if self._options.topics:
             await self._groups.restore_settings(validate_only=True)
         self._host_count = await host_count(self._calls)
         present = {topic.name for topic in (*self._target.topics, *self._target.offline_topics)}
         await for_each((topic for topic in self.plan.topics if topic.name not in present), self._validate)
-
-    def _refuse_rules(self) -> None:
-        if self.aws.rows.ByteSize():
-            raise BackupError(
-                "the backup has SQS queues or SNS topics, which need release 0.5.0 on all nodes"
-            )
-        rules = [*native_rules(group_settings(self._source)), *amqp_rules(self.amqp.rows)]
-        if rules:
-            raise BackupError(
-                f"the backup has queue rules that need release 0.5.0 on all nodes: {few(rules)}"
-            )
 
     async def _validate(self, topic: pb.TopicSnapshot) -> None:
         request = self._creation(topic, self._settings(topic) | {RESTORE_ID: str(self._origin)})
@@ -381,10 +355,6 @@ class Restore:
             for one in self._awaited
             if (one.queue, one.topic) not in restored
         )
-        if self._has_old_nodes and self._groups.queue_notes().ByteSize():
-            notes.append(
-                "a node runs 0.3.0, so the ends of deleted queues, awaited topics and inherited limits are left out"
-            )
         if earlier and earlier.backup_id != self._options.backup_id:
             notes += self._notes_on_removals(earlier)
         if self._options.topics:
@@ -486,7 +456,7 @@ class Restore:
         }
         await set_topics(calls, hidden)
         await self._groups.restore_states()
-        if (notes := self._groups.queue_notes()).ByteSize() and not self._has_old_nodes:
+        if (notes := self._groups.queue_notes()).ByteSize():
             await calls.send(pb.RestoreQueueNotesRequest(notes=notes))
         if self.brings_commits:
             await replace_commits(calls, whole_commits(self.plan, self._options.until_ms))
@@ -511,8 +481,6 @@ class Restore:
 
     async def _restore_loaded_notes(self) -> None:
         """Without them, a start with definitions would bring back deleted users, permissions and policies."""
-        if self._has_old_nodes:
-            return
         saved = self._source.migration_notes
         missing = saved.keys() - self._target.migration_notes.keys()
         names = sorted(name for name in missing if name.startswith(LOADED_NOTE))

@@ -11,7 +11,6 @@ from typing import Final
 
 from odradek.client.backup.location.archive import CHUNKS_AT_ONCE
 from odradek.client.backup.restoring.chunk_reader import ChunkReader
-from odradek.client.errors import OdradekError
 from odradek.client.filling.calls import Calls, for_each
 from odradek.client.text.wording import few
 from odradek.proto.kafka.record_batch import iter_headers, iter_records
@@ -43,15 +42,10 @@ class RestoredSchemas:
         return await self._choose(reader, chunks)
 
     async def _choose(self, reader: ChunkReader | None, chunks: Iterable[pb.BackupChunk]) -> list[str]:
-        try:
+        found = await self._preview()
+        if reader is not None and found.deleted_ids:
+            self._request.used_ids.extend(await used_ids(set(found.deleted_ids), reader, chunks))
             found = await self._preview()
-            if reader is not None and found.deleted_ids:
-                self._request.used_ids.extend(await used_ids(set(found.deleted_ids), reader, chunks))
-                found = await self._preview()
-        except OdradekError as error:
-            if error.status != "UNIMPLEMENTED":
-                raise
-            return ["schemas that were deleted after the backup stay deleted while a node runs release 0.4.0"]
         self._subjects = list(found.subjects)
         return [f"deleted schemas are restored too: {few(self._subjects)}"] if self._subjects else []
 

@@ -108,9 +108,8 @@ class _Copy:
     def begin(self, log: PartitionSnapshot) -> None:
         """Begin with a new leader: from the last backup's chunks, unless compaction may have outdated them."""
         saved = self.saved_log
-        # Release 0.3.0 tells no ids, and its backups may have mixed two histories.
-        is_known = bool(saved.leader_run_id and log.leader_run_id)
-        self.is_inherited = is_known and saved.compaction_id == log.compaction_id
+        # A backup of release 0.3.0 has no such id, and may have mixed two histories.
+        self.is_inherited = bool(saved.leader_run_id) and saved.compaction_id == log.compaction_id
         self.chunks = list(self.saved_chunks) if self.is_inherited else []
         self.compaction_id = saved.compaction_id
         self.log = log

@@ -33,6 +33,7 @@ from odradek.client.backup.saving.packing import ChunkWriter
 from odradek.client.backup.saving.scrubbing import Scrubber
 from odradek.client.backup.watch import watched_backup
 from odradek.client.connection.cluster import ClusterConnection
+from odradek.client.connection.node_link import TOO_OLD
 from odradek.client.errors import AccessDeniedError, OdradekError
 from odradek.client.filling.calls import Calls
 from odradek.client.text.wording import few
@@ -150,7 +151,7 @@ class BackupService:
         if self._has_worked:
             return False
         if isinstance(error, OdradekError):
-            return isinstance(error, AccessDeniedError) or error.status == "UNIMPLEMENTED"
+            return isinstance(error, AccessDeniedError) or error.reason == TOO_OLD
         return isinstance(error, OSError) and error.errno in _OF_WRONG_LOCATION
 
     async def _back_up_and_thin(self) -> None:

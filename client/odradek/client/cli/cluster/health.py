@@ -229,13 +229,13 @@ async def _statuses(admin: Admin) -> list[NodeStatus]:
     try:
         async with asyncio.timeout(_QUORUM_TIMEOUT_S):
             return await admin.list_nodes()
-    except (OdradekError, TimeoutError):  # `_voters` meets the same error, or the node is older than 0.3.0
+    except (OdradekError, TimeoutError):  # `_voters` meets the same error
         return []
 
 
 def _voters_of(probe: QuorumProbe) -> _Voters:
-    """Extract the Raft groups and the voters that are down from a quorum probe. Older releases do not probe voters, so
-    a voter also counts as down if the quorum leader has had no recent contact with it."""
+    """Extract the Raft groups and the voters that are down from a quorum probe. A voter also counts as down if the
+    quorum leader has had no recent contact with it."""
     voters = probe.quorum.voters
     silent = {one.node_id for one in voters if not 0 <= one.last_heard_ms <= VOTER_SILENT_MS}
     if probe.quorum.leader_id < 0:  # only an active controller knows which nodes lag

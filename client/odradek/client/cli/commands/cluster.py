@@ -175,13 +175,13 @@ def _fill_reassign(verbs: Verbs) -> None:
 
 
 async def _statuses(admin: Admin) -> dict[int, NodeStatus]:
-    """Ask all nodes. Empty if the user lacks Describe on the cluster, or the node that answers is too old for that."""
+    """Ask all nodes. Empty if the user lacks Describe on the cluster."""
     from odradek.client.errors import OdradekError
 
     try:
         return {one.node_id: one for one in await admin.list_nodes()}
     except OdradekError as error:
-        if error.status not in ("PERMISSION_DENIED", "UNIMPLEMENTED"):
+        if error.status != "PERMISSION_DENIED":
             raise
         return {}
 
@@ -190,9 +190,7 @@ async def _node_rows(admin: Admin, cluster: Cluster) -> tuple[list[dict[str, Any
     """Build the output rows of the brokers, and of the nodes that are only controllers."""
     nodes = await _statuses(admin)
     if not nodes and len(cluster.nodes) > 1:
-        complain(
-            "the releases of all nodes are shown by a node of 0.3.0 or later, to a user with Describe on the cluster"
-        )
+        complain("the releases of all nodes are shown to a user with Describe on the cluster")
     brokers = [
         {
             "node": node.node_id,
@@ -208,7 +206,7 @@ async def _node_rows(admin: Admin, cluster: Cluster) -> tuple[list[dict[str, Any
     ]
     for row in brokers:
         if not nodes and row["node"] == cluster.answered_by:
-            row["version"] = _EARLIER if cluster.version == "0.1.0" else cluster.version
+            row["version"] = cluster.version
     controllers = [
         {
             "node": one.node_id,
@@ -232,12 +230,10 @@ def _status(node: NodeStatus | None) -> dict[str, Any]:
         "observer": node.is_controller and not node.is_voter,
         "cordoned": node.cordoned,
     }
-    version = (node.version or _EARLIER) if node.reachable else None
+    version = node.version or None
     return {"version": version, "roles": [name for name, has in roles.items() if has]}
 
 
-#: What is shown for the releases that all call themselves 0.1.0, and do not tell other nodes.
-_EARLIER = "<0.3.0"
 #: New columns go last, for scripts that count them.
 _NODE_COLUMNS = (
     "node",

@@ -49,15 +49,13 @@ async def open_registry(options: argparse.Namespace) -> RegistryClient:
             try:
                 # With containers or tunnels, that port of the host may belong to another cluster.
                 async with RegistryClient(url, security=security, cluster_id=cluster.cluster_id) as registry:
-                    # A node before release 0.5.0 ignores the id in the request.
-                    if cluster.cluster_id in str(await registry.get("/v1/metadata/id")):
-                        return registry
-                failures.append(OdradekError("NOT_FOUND", f"{registry.url} belongs to another cluster"))
+                    await registry.get("/v1/metadata/id")
+                    return registry
             except OdradekError as error:
                 failures.append(error)
     if failures and isinstance(failures[0], AccessDeniedError):
         raise failures[0]
-    why = failures[0].message if failures else "no broker of release 0.4.0 or later has odradek.http.listener"
+    why = failures[0].message if failures else "no broker has odradek.http.listener"
     raise NodeUnavailableError(
         "REGISTRY_UNAVAILABLE",
         f"{why}. See the setting odradek.schema.registry, or give the address with --registry URL",

@@ -40,9 +40,8 @@ async def tombstone_partitions(options: argparse.Namespace, key: bytes, count: i
                     found.add(partition)
                 unsearched -= some
     except (OdradekError, TimeoutError) as error:
-        # Without the right to read, and on a node before 0.3.0, the hash decides, as in any producer.
-        is_refused = isinstance(error, AccessDeniedError) or getattr(error, "status", "") == "UNIMPLEMENTED"
-        if not found and not is_refused:
+        # Without the right to read, the hash decides, as in any producer.
+        if not found and not isinstance(error, AccessDeniedError):
             code = exits.PARTLY
         found = found | (default & unsearched) or default
         complain(

@@ -76,14 +76,8 @@ class ClusterTask(NamedTuple):
 
 
 async def look_at(admin: Admin) -> Survey:
-    """Look up all nodes and partitions. Raises AccessDeniedError if ACLs hide some, since a plan would miss them,
-    and CommandError if a node of an earlier release runs, which knows neither the throttle nor cordons."""
+    """Look up all nodes and partitions. Raises AccessDeniedError if ACLs hide some, since a plan would miss them."""
     nodes = {one.node_id: one for one in await admin.list_nodes()}
-    if earlier := [str(one.node_id) for one in nodes.values() if one.reachable and not one.version]:
-        raise exits.CommandError(
-            f"node {few(earlier)} runs a release before 0.3.0: upgrade all nodes first, or move partitions with"
-            " `odradek cluster reassign`"
-        )
     cluster = await admin.get_cluster()
     partitions = [one async for one in admin.list_partitions()]
     if len(partitions) < min(cluster.partition_count, (await admin.get_cluster()).partition_count):

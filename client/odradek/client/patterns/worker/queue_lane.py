@@ -39,7 +39,6 @@ _RENEW_MS: Final = 365 * 24 * 3_600_000
 _CONCURRENCY_MAX: Final = 10_000
 _PENDING_ACCEPTS_MAX: Final = 100
 _ACCEPT_LINGER_MS: Final = 5
-_QUEUE_BACKOFF_MAX_MS: Final = 900_000
 
 log = logging.getLogger("odradek.client.patterns.queue_lane")
 
@@ -148,10 +147,8 @@ class QueueLane:
         self._has_own_backoff = plan.retry is not None or not joined.backoff_ms
         if not self._has_own_backoff:
             # Only for the log: the node computes the back-off.
-            if (longest_ms := joined.backoff_max_ms) is None:
-                longest_ms = max(joined.backoff_ms, _QUEUE_BACKOFF_MAX_MS)
-            first_ms = min(joined.backoff_ms, longest_ms)
-            self._retry = RetryPolicy(joined.max_deliveries, first_ms, 2, longest_ms, 0)
+            first_ms = min(joined.backoff_ms, joined.backoff_max_ms)
+            self._retry = RetryPolicy(joined.max_deliveries, first_ms, 2, joined.backoff_max_ms, 0)
         if self._retry.max_attempts > joined.max_deliveries:
             log.warning(
                 "queue %s delivers a message at most %d times, so max_attempts=%d is not reached: raise the limit with "

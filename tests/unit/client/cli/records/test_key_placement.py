@@ -7,7 +7,7 @@ from confluent_kafka import Producer
 
 from odradek.client.cli import exits
 from odradek.client.cli.records import key_placement
-from odradek.client.errors import AccessDeniedError, OdradekError
+from odradek.client.errors import AccessDeniedError
 from odradek.proto.kafka.partitioner import partition_for
 from odradek.testing import BrokerThread
 
@@ -85,12 +85,11 @@ def test_in_a_large_topic_the_tombstone_finds_the_partition_of_librdkafka(odrade
         assert odradek("produce", "large", "-k", "elsewhere", "--tombstone").code == exits.PARTLY
 
 
-@pytest.mark.parametrize("error", [AccessDeniedError("denied"), OdradekError("old", status="UNIMPLEMENTED")])
-def test_a_refused_search_is_only_a_warning(odradek, monkeypatch, error):
+def test_a_refused_search_is_only_a_warning(odradek, monkeypatch):
     def refuse(*_):
-        raise error
+        raise AccessDeniedError("denied")
 
     monkeypatch.setattr(key_placement, "_having", refuse)
-    odradek("topic", "create", error.reason, "-p", "2")
-    done = odradek("produce", error.reason, "-k", "k", "--tombstone")
+    odradek("topic", "create", "denied", "-p", "2")
+    done = odradek("produce", "denied", "-k", "k", "--tombstone")
     assert done.code == exits.OK and "could not search all" in done.err

@@ -187,8 +187,7 @@ async def unwatch(options: argparse.Namespace) -> int:
 
     subject = subject_of(options.location)
     async with open_calls(options) as calls:
-        report = await read_report(calls)
-        notes = report.backups if report else []
+        notes = (await read_report(calls)).backups
         if not (chosen := [one for one in notes if one.subject == subject]):
             known = printable(", ".join(one.subject for one in notes)) or "none"
             raise CommandError(

@@ -8,10 +8,6 @@ from tests.support.clients.repeated_commits import DONE, LOST, UNKNOWN, commit_a
 
 from odradek.client.backup.saving import create
 from odradek.client.filling import commits
-from odradek.node.cluster.data_format import DataFormatUpgrade
-from odradek.node.controller.operations import ControllerError
-from odradek.node.metadata.data_levels import MOVES_LEVEL
-from odradek.proto.kafka.errors import ErrorCode
 from odradek.testing import BrokerThread
 
 
@@ -129,20 +125,3 @@ def test_a_topic_comes_back_to_its_own_cluster_without_commits(source, backup):
         admin.delete_topic("other")
     backup("restore", source, "--topic", "other")
     assert answers(source, old, old._replace(transactional_id="unknown")) == [DONE, UNKNOWN]
-
-
-@pytest.mark.ci
-def test_a_restore_says_that_an_old_node_keeps_the_commits_out(source, target, backup, monkeypatch):
-    require_level = DataFormatUpgrade.require_level
-
-    async def refuse(self, level, **more):
-        if level == MOVES_LEVEL:
-            raise ControllerError(ErrorCode.UNSUPPORTED_VERSION, "node 2 is older")
-        await require_level(self, level, **more)
-
-    old = write(source, "sink")
-    backup("create", source)
-    monkeypatch.setattr(DataFormatUpgrade, "require_level", refuse)
-    assert "outcomes of transactions are left out" in backup("restore", target).err
-    assert answers(target, old) == [UNKNOWN]
-    assert len(target.records("results", committed=True)) == 1

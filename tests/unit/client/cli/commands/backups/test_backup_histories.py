@@ -224,7 +224,6 @@ def test_a_partial_backup_says_so_and_spares_the_last_copy(site):
         ["scratch"],
         [whole, last["id"]],
     )
-    assert (site.folder / f"backups/backups/{last['id']}.backup").read_text().startswith("odradek-backup 2 ")
     assert "scratch" in site.backup("list").out
     done = site.backup("verify")
     assert done.code == exits.PARTLY and "(scratch)" in done.err and done.out.count("intact") == 1

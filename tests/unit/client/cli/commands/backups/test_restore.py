@@ -18,7 +18,6 @@ from odradek.client.cli.output import confirming
 from odradek.client.connection.cluster import ClusterConnection
 from odradek.client.descriptions import Acl
 from odradek.client.filling.calls import Calls
-from odradek.common.version import VERSION
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.queues.leader.partition import SharePartition
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
@@ -282,8 +281,6 @@ def test_a_member_that_keeps_the_deleted_topic_stops_the_restore(broker, admin, 
         assert "not complete" in said and "--skip-group g" in said
         run("restore --topic t --as old")
         assert committed(admin) == {"old": 1}
-        monkeypatch.setattr("odradek.client.backup.restoring.restore._OLD_RELEASES", [VERSION])
-        assert "group g has members" in run("restore --topic t --dry-run", code=exits.FAILED)
         run("restore --topic t --skip-group g --dry-run", "restore --topic t --as bare --no-groups")
     run("restore --topic t")
     assert committed(admin) == {"old": 1, "t": 1}

@@ -8,10 +8,6 @@ from tests.support.waiting import wait_until
 
 from odradek.client.errors import from_reason
 from odradek.client.filling.calls import Calls
-from odradek.node.cluster.data_format import DataFormatUpgrade
-from odradek.node.controller.operations import ControllerError
-from odradek.node.metadata.data_levels import MOVES_LEVEL
-from odradek.proto.kafka.errors import ErrorCode
 from odradek.testing import BrokerThread
 
 pytestmark = pytest.mark.ci
@@ -175,25 +171,6 @@ def test_records_get_their_schema_and_its_references_beside_newer_ones(broker, r
     assert "ROME" in alone("consume", "orders", "-e", "--decode", "-s", broker.grpc_servers).out
     assert rest.add("city", city("OSLO")) == newer
     assert rest("GET /subjects/city/versions") == [1]
-
-
-def test_an_older_node_keeps_schemas_deleted_but_lets_the_topic_come_back(broker, run, monkeypatch):
-    real = DataFormatUpgrade.require_level
-
-    async def require_level(self, level, **more):
-        if level == MOVES_LEVEL:
-            raise ControllerError(ErrorCode.UNSUPPORTED_VERSION, "a node runs 0.4.0")
-        await real(self, level, **more)
-
-    rest = Rest(broker.schema_registry_url)
-    rest.add("orders-value", record())
-    put(broker, broker.create_topic("orders"), b"one")
-    run("save", "topic delete orders")
-    delete(rest, "orders-value")
-    monkeypatch.setattr(DataFormatUpgrade, "require_level", require_level)
-
-    assert "stay deleted" in run("restore --topic orders")
-    assert len(broker.records("orders")) == 1
 
 
 def test_a_whole_restore_brings_back_all_subjects(broker, run):

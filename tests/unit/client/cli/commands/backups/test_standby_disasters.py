@@ -3,16 +3,15 @@
 import asyncio
 import re
 import shutil
-import subprocess
 import threading
 from contextlib import ExitStack
+from unittest.mock import AsyncMock
 
 import pytest
 from confluent_kafka import TopicPartition
 from tests.support.clients.amqp_admin import channel_of, declare, get, publish
 from tests.support.clients.schema_registry import Rest, record
 from tests.support.fake_s3 import LOCATION, refusal, s3  # noqa: F401
-from tests.support.processes.earlier_code import EarlierNode, unpack_commit
 from tests.unit.client.cli.commands.backups.backup_clients import (
     call,
     commit,
@@ -38,7 +37,6 @@ from odradek.v1.log_service_pb2 import FetchRequest
 
 ci = pytest.mark.ci
 WITHOUT = "--without-location"
-RELEASE_0_5_0 = "5a4aa40"
 
 
 @pytest.fixture
@@ -78,13 +76,16 @@ async def kill(*_):
 
 
 @ci
-def test_a_standby_is_promoted_without_its_location_and_fences_the_first_site_later(sites):
+def test_a_standby_is_promoted_without_its_location_and_fences_the_first_site_later(sites, monkeypatch):
     put(sites.source, sites.source.create_topic("t"), b"a", b"b")
     commit(sites.source, "g", TopicPartition("t", 0, 1))
     backup_id = sites.save()
     sites.follow()
     lose_location(sites)
 
+    with monkeypatch.context() as patch:
+        patch.setattr("odradek.client.standby.choice.StagedArchive.load", AsyncMock())
+        assert "has only the records" in sites.promote(WITHOUT, exits.FAILED).err
     refused = sites.promote(code=exits.FAILED)
     done = sites.promote(WITHOUT)
 
@@ -388,27 +389,3 @@ def test_the_backup_of_another_cluster_is_passed_over(sites):
     shutil.copy(manifest, sites.location / "backups" / "29990101-000000.backup")
     for done in sites.follow(), sites.promote():
         assert own in done.out and done.err.count("29990101-000000 is passed over: another cluster") == 1
-
-
-@ci
-def test_the_commands_of_release_0_5_0_take_turns_with_these(sites):
-    earlier = sites.folder / "earlier"
-    earlier.mkdir()
-    unpack_commit(RELEASE_0_5_0, earlier)
-
-    def run_earlier(verb, *more):
-        line = EarlierNode(earlier).tool(
-            "standby", verb, sites.location, *more, "-s", sites.standby.grpc_servers
-        )
-        subprocess.run(line, check=True, capture_output=True)
-
-    put(sites.source, sites.source.create_topic("t"), b"a")
-    sites.save_and_follow()
-    put(sites.source, "t", b"b")
-    second = sites.save()
-    run_earlier("follow", "--once")
-    assert "has only the records" in sites.promote(WITHOUT, exits.FAILED).err
-    sites.follow()
-    assert f"{second}: can be promoted" in sites.promote(f"{WITHOUT} --dry-run").out
-    run_earlier("promote")
-    sites.assert_like_a_restore()
