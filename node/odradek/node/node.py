@@ -207,7 +207,7 @@ class Node:
         self._links = [Links(self._peers, self._may_link)]
         """To the brokers, and on a node that is only a broker also to the controllers."""
         self._controller_requests = ControllerRequests(
-            self._ask, lambda one: self.quorum.address_of(one), self._links[0], self.reachability
+            self._ask, lambda one: self.quorum.address_of(one), self.reachability
         )
 
     def _make_controller(self) -> None:

@@ -16,7 +16,7 @@ from typing import Protocol
 from odradek.common.clock import elapsed_ms, wall_ms
 from odradek.raft.host import HostSettings
 from odradek.raft.ports import Address, Batch
-from odradek.raft.transport.connection import Connection
+from odradek.raft.transport.connection import SocketConnection
 from odradek.raft.transport.handshake import History
 from odradek.storage.disk.flusher import FlusherFactory
 from odradek.storage.disk.port import Disk
@@ -34,10 +34,10 @@ class RaftTransport(Protocol):
     former_peers: Mapping[int, Address]
     """Set before `start`: where peers listened before `controller.quorum.voters` changed."""
 
-    def start(self, dial: Callable[[Address], Awaitable[Connection]]) -> None:
+    def start(self, dial: Callable[[Address], Awaitable[SocketConnection]]) -> None:
         """Begin to connect to the peers with `dial`, and to accept their handshakes."""
 
-    def accept(self, connection: Connection, source: str) -> None:
+    def accept(self, connection: SocketConnection, source: str) -> None:
         """Serve a connection that a node at the address `source` has opened to a controller listener."""
 
     def set_peers(self, peers: Mapping[int, Address]) -> None:

@@ -1,1 +1,1 @@
-"""The internal wire formats: Kafka's protocol and record batches (`kafka/`), and Raft's gRPC messages (`v1/`)."""
+"""The internal wire formats: Kafka's protocol and record batches (`kafka/`), and Raft's protobuf messages (`v1/`)."""

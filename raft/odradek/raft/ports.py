@@ -53,10 +53,6 @@ class NotAskedError(ConnectionError):
     """A request did not reach the other node, or that node refused it unread: nothing was done."""
 
 
-class CannotBeAskedError(NotAskedError):
-    """The other node runs an earlier release, whose Raft transport cannot carry Kafka requests."""
-
-
 class RaftError(Exception):
     """A Raft operation failed, or its outcome is unknown."""
 

@@ -8,10 +8,7 @@ from tests.sim.amqp.celery_tasks import CONTROL, revoke, send_command, send_task
 from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
-from odradek.node.amqp.revocations import held_tasks, spreading
-from odradek.node.api.kafka.handlers import cluster
-from odradek.node.controller.features import FeatureRange
-from odradek.node.metadata.data_levels import DATA_VERSION
+from odradek.node.amqp.revocations import held_tasks
 from odradek.node.queues.publishing.writer import MessageWriter
 
 NAMES = (f"tasks-{number}" for number in count())
@@ -223,17 +220,6 @@ def test_a_task_that_is_published_after_a_rolling_restart_meets_its_revocation(t
     client.consume(queue)
     send_task(three, client, queue, "late")
     assert client.receive().body == b"late"
-
-
-@pytest.mark.ci
-def test_a_node_of_an_earlier_release_is_sent_no_revocation(three, monkeypatch):
-    client, requests = client_of(three), []
-    monkeypatch.setattr(cluster, "SUPPORTED", {DATA_VERSION: FeatureRange(0, 15)})
-    monkeypatch.setattr(spreading.Revocations, "on_request", requests.append)
-    sent_ms = three.now_ms()
-    confirmed(three, revoke(client, "a"))
-    assert three.now_ms() - sent_ms < 1000
-    assert not requests
 
 
 def test_a_worker_gets_the_command_before_the_task(stage, client, monkeypatch):

@@ -131,8 +131,8 @@ class BrokerLifecycle:
             else:
                 error_code = ErrorCode(answer.error_code)
                 if error_code is ErrorCode.NONE:
-                    theirs = answer.coordinator_shards  # 0: a controller of an earlier release
-                    if (ours := self._settle_shards(theirs)) != theirs and theirs:
+                    theirs = answer.coordinator_shards
+                    if (ours := self._settle_shards(theirs)) != theirs:
                         raise RegistrationRefusedError(other_count(ours, theirs))
                     self.broker_epoch = answer.broker_epoch
                     self._registration.previous_broker_epoch = answer.broker_epoch
@@ -306,9 +306,6 @@ def _sentence(error: ErrorCode) -> str:
         ErrorCode.STALE_BROKER_EPOCH: "its node.id has a newer registration",
         ErrorCode.BROKER_ID_NOT_REGISTERED: "it was removed from the cluster",
         ErrorCode.NOT_CONTROLLER: "the controllers are electing a leader",
-        ErrorCode.CLUSTER_AUTHORIZATION_FAILED: (
-            "an earlier release takes requests of other nodes only on the listener of its own"
-            " inter.broker.listener.name: upgrade all nodes before you change that setting"
-        ),
+        ErrorCode.CLUSTER_AUTHORIZATION_FAILED: "its principal needs ClusterAction on the cluster",
     }
     return known.get(error, error.name)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Iterable
 from typing import Any, Final
 
 from odradek.common.durations import SUM
@@ -17,16 +17,20 @@ from odradek.node.controller.controller import Controller
 from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.history.lag import measure_lag
 from odradek.node.history.rates import Reports, sample_of
-from odradek.node.history.reports import TrafficReports
-from odradek.node.requests.router import Router, after
+from odradek.node.requests.router import NoAnswerError, Router, after
 from odradek.node.runtime.metrics import Traffic
 from odradek.proto.kafka.api import ApiKey
-from odradek.proto.kafka.messages.between_nodes import ClusterSample, ReportTrafficResponse
+from odradek.proto.kafka.messages.between_nodes import (
+    ClusterSample,
+    ReportTrafficRequest,
+    ReportTrafficResponse,
+)
 
 INTERVAL_MS: Final = 5_000
 KEPT_MS: Final = 3_600_000
 LAG_CPU_SHARE: Final = 0.01
 """The share of one core that all nodes together spend on measuring the lag."""
+_REPORT_WAIT_S: Final = 2.0
 _LAG_WAIT_S: Final = 1.0
 """How long a sample waits for the lag. After that it gets the last one that was measured."""
 
@@ -50,7 +54,6 @@ class HistoryRecorder:
         self._traffic = traffic
         self._wall_ms = wall_ms
         self.started_ms = wall_ms()
-        self._reports = TrafficReports(router, controller.node_id)
         self._samples: deque[ClusterSample] = deque(maxlen=KEPT_MS // INTERVAL_MS)
         self._has_copied = False
         self._lag_records = -1
@@ -91,18 +94,33 @@ class HistoryRecorder:
         if self._recording is not None:
             return self._later_than(after_ms)
         host_id = self._controller.image.host_of(self._controller.node_id)
-        first = await self._reports.of(host_id, after_ms)  # of `--processes`: no need to wait for other hosts
+        first = await self._report_of(host_id, after_ms)  # of `--processes`: no need to wait for other hosts
         if first is not None and first.keeps_history:
             return first.samples
         asked = self._working_nodes().union(self._controller.image.controllers)
-        return await self._of_another(await self._reports.of_all(asked), after_ms)
+        return await self._of_another(await self._reports_of(asked), after_ms)
 
     async def clock_of(self, node_id: int) -> tuple[float, float] | None:
         """Return how many ms a node's clock is ahead of this one's, and the uncertainty. None without an answer."""
         before_ms = self._wall_ms()
-        report = await self._reports.of(node_id)
+        report = await self._report_of(node_id)
         half_ms = (self._wall_ms() - before_ms) / 2
         return None if report is None else (report.wall_ms - before_ms - half_ms, half_ms)
+
+    async def _report_of(self, node_id: int, samples_after_ms: int = -1) -> ReportTrafficResponse | None:
+        """Return a node's report, or None if it gives none within `_REPORT_WAIT_S`."""
+        router, request = self._router, ReportTrafficRequest(samples_after_ms=samples_after_ms)
+        try:
+            report = await router.attempt(router.own, request, after(_REPORT_WAIT_S), to=node_id)
+        except NoAnswerError:
+            return None
+        return None if report.error_code else report
+
+    async def _reports_of(self, node_ids: Iterable[int]) -> Reports:
+        """Ask nodes at the same time, and leave out those that give no report."""
+        asked = sorted(node_ids)
+        answers = await asyncio.gather(*map(self._report_of, asked))
+        return {node_id: one for node_id, one in zip(asked, answers) if one is not None}
 
     def _later_than(self, after_ms: int) -> list[ClusterSample]:
         after_ms = max(after_ms, self._wall_ms() - KEPT_MS)
@@ -118,7 +136,7 @@ class HistoryRecorder:
         """Fetch samples from the other node that has the most."""
         keepers = [one for one in reports if reports[one].keeps_history and one != self._controller.node_id]
         for node_id in sorted(keepers, key=lambda one: -reports[one].sample_count):
-            if (report := await self._reports.of(node_id, after_ms)) is not None:
+            if (report := await self._report_of(node_id, after_ms)) is not None:
                 return report.samples
         return None
 
@@ -128,7 +146,7 @@ class HistoryRecorder:
         known: Reports = {}
         while True:
             due_s, time_ms = after(INTERVAL_MS / 1000), self._wall_ms()
-            reports = await self._reports.of_all(self._working_nodes())
+            reports = await self._reports_of(self._working_nodes())
             if known:
                 await self._add(sample_of(known, reports, time_ms), reports)
             if not self._has_copied and (past := await self._of_another(reports, 0)) is not None:

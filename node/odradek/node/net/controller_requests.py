@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from odradek.common import slices
-from odradek.node.net.links import Links
 from odradek.node.net.peer import (
     CLIENT_ID,
     PeerNotReachedError,
@@ -19,24 +18,20 @@ from odradek.node.net.peer import (
 from odradek.node.net.reachability import Reachability
 from odradek.proto.kafka.messages.between_nodes import FindQuorumRequest
 from odradek.proto.kafka.schema import Request, ResponseT
-from odradek.raft.ports import Address, CannotBeAskedError, NotAskedError
+from odradek.raft.ports import Address, NotAskedError
 
 
 class ControllerRequests:
-    """Sends Kafka requests to other controllers over the Raft transport's connections (`ask`).
-
-    A controller of an earlier release accepts only Raft messages there, so its broker listener is used instead."""
+    """Sends Kafka requests to other controllers over the Raft transport's connections (`ask`)."""
 
     def __init__(
         self,
         ask: Callable[[int, bytes, int], Awaitable[bytes]],
         address_of: Callable[[int], Address | None],
-        brokers: Links,
         reachability: Reachability,
     ) -> None:
         self._ask = ask
         self._address_of = address_of
-        self._brokers = brokers
         self._reachability = reachability
 
     async def request(
@@ -46,8 +41,6 @@ class ControllerRequests:
         frame = await slices.run(encode_request(message, version, CLIENT_ID))
         try:
             answer = await self._ask(node_id, frame, timeout_ms)
-        except CannotBeAskedError:
-            return await self._brokers.request(node_id, message, version, timeout_ms)
         except NotAskedError as error:
             raise PeerNotReachedError(f"{error} (controller.quorum.bootstrap.servers or .voters)") from None
         return await slices.run(decode_response(answer, message.RESPONSE, version))

@@ -225,7 +225,7 @@ class SocketListener(ConnectionOwner):
             self._node.claims[connection] = (self, client_id)
         if connection in self._unidentified:
             self._take_for_client(connection)
-        # A broker of an older release, or one that is not registered here yet, identifies itself after its login.
+        # A broker that is not registered here yet identifies itself after its login.
         return not client_id.startswith(LOGIN_CLIENT_ID)
 
     def exempt(self, connection: Admitted) -> None:

@@ -54,7 +54,7 @@ _REMINDER_S: Final = 30
 _BALANCE_INTERVAL_S: Final = 1.0
 _HEARTBEATS_PER_TIMEOUT: Final = 5
 _ELECTIONS_PER_SILENCE: Final = 4
-"""The default then gives a heartbeat every 100 ms, which voters of earlier releases need: they wait only 500 ms."""
+"""The default then gives a heartbeat every 100 ms."""
 _SHARD_SILENCES: Final = 3
 """A coordinator moves about when its broker is fenced, as in Kafka. The active controller must be replaced sooner,
 because the brokers' leases lapse without it."""

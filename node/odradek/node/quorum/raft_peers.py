@@ -17,7 +17,7 @@ from odradek.node.quorum.controller_connections import ControllerConnections
 from odradek.node.quorum.known_voters import KnownVoters
 from odradek.node.quorum.leader_watch import LeaderWatch
 from odradek.raft.ports import Address, Batch
-from odradek.raft.transport.connection import Connection
+from odradek.raft.transport.connection import SocketConnection
 from odradek.raft.transport.handshake import History
 
 _WATCH_S: Final = 3.0
@@ -100,7 +100,6 @@ class RaftPeers:
             await asyncio.wait([self.listening])
         if self.transport is not None:
             await self.transport.stop()
-        await self.connections.stop()
 
     async def _listen(self, history: History) -> None:
         transport, known = self.transport, self.known
@@ -125,7 +124,7 @@ class RaftPeers:
                 " this option"
             )
 
-    def _accept(self, connection: Connection, source: str) -> None:
+    def _accept(self, connection: SocketConnection, source: str) -> None:
         assert self.transport is not None, "a node with a controller listener has one"
         self.transport.accept(connection, source)
 

@@ -71,8 +71,6 @@ class CoordinatorProxy:
         context, key = replace(context, is_node=True), request.INFO.key
         if key in LISTINGS:
             return await self._list(context, request, version)
-        if key == ApiKey.DELETE_GROUPS:
-            version = min(version, 2)  # earlier releases lack version 3, which only adds a message
         waits_s = _SYNC_TIMEOUT_S if key == ApiKey.SYNC_GROUP else _TIMEOUT_S
         if key == ApiKey.JOIN_GROUP:
             waits_s += max(request.rebalance_timeout_ms, request.session_timeout_ms, 0) / 1000

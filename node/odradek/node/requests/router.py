@@ -23,7 +23,6 @@ from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.operations import ControllerError, not_controller
 from odradek.node.coordinator.runtime import CoordinatorRuntime
-from odradek.node.metadata.data_levels import ENVELOPES_LEVEL, QUEUES_LEVEL
 from odradek.node.metadata.topic_names import CONSUMER_OFFSETS
 from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.net.links import Links
@@ -437,20 +436,17 @@ class Router:
         """Whether a request to another broker needs an Envelope, so that the broker sees the original client's
         identity. ACLs need that, and so do the audit log, a group member's client host, and the detection of late
         requests."""
-        level = self._controller.image.data_level
         if context is self.own:
             if self._has_authorizer and api.resource in (Resource.TOPIC, Resource.GROUP):
                 return True  # a broker may have no permission but ClusterAction
             # On a link, the kernel cannot tell the other node that a request was given up. So it needs a stamp.
-            return level >= QUEUES_LEVEL and bool(subjects_of(api, context, request, version))
-        return self._has_authorizer or (
-            (
-                api.is_change
-                or context.is_registry
-                or api.key == ApiKey.JOIN_GROUP
-                or bool(subjects_of(api, context, request, version))
-            )
-            and level >= ENVELOPES_LEVEL
+            return bool(subjects_of(api, context, request, version))
+        return (
+            self._has_authorizer
+            or api.is_change
+            or context.is_registry
+            or api.key == ApiKey.JOIN_GROUP
+            or bool(subjects_of(api, context, request, version))
         )
 
     def owner(self, request: Message) -> int | None:
@@ -597,6 +593,6 @@ def _rejection(api: Api, error: ErrorCode) -> NoAnswerError:
     reason = (
         "the active controller takes no requests from this broker: its principal needs ClusterAction on the cluster"
         if error is ErrorCode.CLUSTER_AUTHORIZATION_FAILED
-        else "the active controller could not read the forwarded request: if it runs an earlier release, upgrade it"
+        else "the active controller could not read the forwarded request"
     )
     return NoAnswerError(ErrorCode.UNKNOWN_SERVER_ERROR, reason)

@@ -78,7 +78,7 @@ def grpc_endpoints(
     config: NodeConfig, server: GrpcServer, internal: GrpcServer | None = None
 ) -> dict[str, ListenerEndpoint]:
     """Return the gRPC endpoints for this broker's registration, by listener name: one for clients, and one for the
-    network of the nodes. Clients of an internal listener get the second, and earlier releases forward calls to it."""
+    network of the nodes. Clients of an internal listener get the second."""
     # Other nodes get the voter's host, because the one in `advertised.listeners` may be only for clients.
     hosts = {voter.node_id: voter.host for voter in config.quorum_voters}
     nodes = _reachable(config, server, hosts.get(config.node_id, "")), server.port

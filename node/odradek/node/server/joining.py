@@ -317,7 +317,7 @@ def _refuse_id_of_another_host(node: Node, identity: NodeIdentity) -> None:
     known, host_id = node.broker(node.node_id), node.config.host_id
     if known is None or host_id in (node.node_id, known.host_id):
         return
-    # The directories decide, because a controller of an earlier release does not store the host.
+    # The directories decide, because a registration that an earlier release has stored lacks the host.
     if set(known.directories).isdisjoint(identity.directory_ids.values()):
         raise ConfigError(
             f"another broker is registered as node {node.node_id}: run fewer processes here, or move its partitions"

@@ -32,12 +32,12 @@ async def choose_shards(node: Node) -> None:
     with_log = [one for one in answers if one.has_log]
     # An emptied voter that guessed may have a log by now, from the voter that knows the number.
     told = [one for one in with_log if not one.guesses_shards] or with_log
-    running = [one.coordinator_shards or SHARDS_DEFAULT for one in told]
+    running = [one.coordinator_shards for one in told]
     own = node.config.coordinator_shards if is_blank else SHARDS_DEFAULT  # earlier releases did not store it
     _use_shards(node, stored or max(running, key=running.count, default=own))
     # Each founder answers before it asks, so of any two at least one sees the number of the other.
     for one in answers if is_blank and not running else ():
-        if one.coordinator_shards not in (0, own):
+        if one.coordinator_shards != own:
             raise ConfigError(
                 f"the controllers of this new cluster disagree: this node would give it {own} coordinator shards,"
                 f" and node {one.node_id} would give it {one.coordinator_shards}. Start all with the same"
@@ -48,7 +48,7 @@ async def choose_shards(node: Node) -> None:
 def settle_shards(node: Node, of_controller: int) -> int:
     """Take the number that the controller gives at the registration, if this node may. Returns that of this node."""
     if not node.config.is_controller and not node.config.is_set(SHARDS):
-        _use_shards(node, of_controller or SHARDS_DEFAULT)
+        _use_shards(node, of_controller)
     return node.coordinators.shard_count
 
 
@@ -67,10 +67,9 @@ async def confirm_shards(node: Node) -> None:
     stored = 0 if config.is_broker else node.quorum.stored_shard_count()
     # Founders that were killed before they stored their number take the default. So any other is checked every time.
     if not config.is_broker and stored != SHARDS_DEFAULT:
-        untold = ours if stored or config.is_set(SHARDS) else SHARDS_DEFAULT  # by an earlier release
         # A stored number does not yield to that of an emptied voter, which may have just got its log from this node.
         answers = [one for one in await _ask_other_voters(node) if not (stored and one.guesses_shards)]
-        theirs = [one.coordinator_shards or untold for one in answers if one.has_log]
+        theirs = [one.coordinator_shards for one in answers if one.has_log]
         if theirs and ours not in theirs and stored:
             raise ConfigError(
                 f"this controller has stored {ours} coordinator shards, but the others run with {theirs[0]}."

@@ -6,20 +6,6 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
-class AskRequest(_message.Message):
-    __slots__ = ("handshake", "frame")
-    HANDSHAKE_FIELD_NUMBER: _ClassVar[int]
-    FRAME_FIELD_NUMBER: _ClassVar[int]
-    handshake: HandshakeRequest
-    frame: bytes
-    def __init__(self, handshake: _Optional[_Union[HandshakeRequest, _Mapping]] = ..., frame: _Optional[bytes] = ...) -> None: ...
-
-class AskResponse(_message.Message):
-    __slots__ = ("frame",)
-    FRAME_FIELD_NUMBER: _ClassVar[int]
-    frame: bytes
-    def __init__(self, frame: _Optional[bytes] = ...) -> None: ...
-
 class ExchangeRequest(_message.Message):
     __slots__ = ("handshake", "batch")
     HANDSHAKE_FIELD_NUMBER: _ClassVar[int]

@@ -8,7 +8,6 @@ but its calls take much more CPU time. The cost is that a large frame delays the
 """
 
 import asyncio
-from abc import ABC, abstractmethod
 from collections.abc import Callable
 from struct import Struct
 from typing import Final, NamedTuple, cast
@@ -27,8 +26,6 @@ NOT_DONE: Final = 5
 """The request had no effect. The payload is the reason, as text."""
 MAYBE_DONE: Final = 6
 """The request failed, perhaps after it took effect. The payload is the reason, as text."""
-NO_REQUESTS: Final = -1
-"""Never sent: the outcome of a request to a release that accepts none."""
 _ALIVE: Final = 7
 _END: Final = 8
 """The callee closes the connection. The payload is the reason, and the number has the flags of `ConnectionEnd`."""
@@ -51,42 +48,21 @@ def _ignore(*_: object) -> None:
     """The callback of a connection that has no owner yet, or has ended."""
 
 
-class Connection(ABC):
+class SocketConnection(asyncio.BufferedProtocol):
     """Carries frames between two Raft peers, in order. Its owner sets the callbacks, which are not called after the
-    end."""
-
-    def __init__(self) -> None:
-        self.on_frame: Callable[[int, int, bytes], None] = _ignore
-        """Gets the kind, the number and the payload of each frame."""
-        self.on_writable: Callable[[], None] = _ignore
-        self.is_writable = True
-        """False while the peer does not keep up. `send` still works then, but buffers."""
-        self.ended: asyncio.Future[ConnectionEnd] = asyncio.get_running_loop().create_future()
-
-    @abstractmethod
-    def send(self, kind: int, number: int, payload: bytes) -> None:
-        """Send a frame, or drop it if the connection has ended."""
-
-    @abstractmethod
-    def unsent_bytes(self) -> int:
-        """Return the size of the frames that are buffered in this process."""
-
-    def close(self, end: ConnectionEnd) -> None:
-        """End the connection, unless it has ended. A callee tells the caller why."""
-        if not self.ended.done():
-            self.on_frame = self.on_writable = _ignore
-            self.ended.set_result(end)
-
-
-class SocketConnection(Connection, asyncio.BufferedProtocol):
-    """Sends and receives frames on a socket. `buffer` is a receive buffer that all connections of the loop may share.
+    end. `buffer` is a receive buffer that all connections of the loop may share.
 
     A callee that receives bytes says regularly that it is alive, even in the middle of a large frame. A caller that has
     heard nothing for `keepalive_ms` sends some bytes, and closes the connection if that gets no response either.
     """
 
     def __init__(self, buffer: memoryview, limits: TransportLimits, *, is_caller: bool) -> None:
-        super().__init__()
+        self.on_frame: Callable[[int, int, bytes], None] = _ignore
+        """Gets the kind, the number and the payload of each frame."""
+        self.on_writable: Callable[[], None] = _ignore
+        self.is_writable = True
+        """False while the peer does not keep up. `send` still works then, but buffers."""
+        self.ended: asyncio.Future[ConnectionEnd] = asyncio.get_running_loop().create_future()
         self._reader = FrameReader(buffer, _FIRST_FRAME_BYTES_MAX)
         self._frame_bytes_max = limits.message_bytes_max + _KIND_AND_NUMBER.size
         self._limits = limits
@@ -99,16 +75,19 @@ class SocketConnection(Connection, asyncio.BufferedProtocol):
         """When the caller last heard the callee, or when the callee last said that it is alive."""
 
     def send(self, kind: int, number: int, payload: bytes) -> None:
+        """Send a frame, or drop it if the connection has ended."""
         if not self._transport.is_closing():
             self._transport.write(_HEADER.pack(_KIND_AND_NUMBER.size + len(payload), kind, number) + payload)
 
     def unsent_bytes(self) -> int:
+        """Return the size of the frames that are buffered in this process."""
         return self._transport.get_write_buffer_size()
 
     def close(self, end: ConnectionEnd) -> None:
+        """End the connection, unless it has ended. A callee tells the caller why."""
         if self.ended.done():
             return
-        super().close(end)
+        self._end(end)
         if not self._has_transport:
             return
         if self._is_caller:
@@ -135,7 +114,8 @@ class SocketConnection(Connection, asyncio.BufferedProtocol):
     def connection_lost(self, exc: Exception | None) -> None:
         if self._timer is not None:
             self._timer.cancel()
-        super().close(ConnectionEnd("the connection broke" if exc else "it closed the connection"))
+        if not self.ended.done():
+            self._end(ConnectionEnd("the connection broke" if exc else "it closed the connection"))
 
     def pause_writing(self) -> None:
         self.is_writable = False
@@ -170,6 +150,10 @@ class SocketConnection(Connection, asyncio.BufferedProtocol):
             self.close(ConnectionEnd(f"invalid Raft frame: {error}"))
 
     # -- inside
+
+    def _end(self, end: ConnectionEnd) -> None:
+        self.on_frame = self.on_writable = _ignore
+        self.ended.set_result(end)
 
     def _take(self, frame: memoryview) -> None:
         if len(frame) < _KIND_AND_NUMBER.size:

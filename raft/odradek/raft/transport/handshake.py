@@ -52,7 +52,7 @@ class History:
 @dataclass(frozen=True, slots=True)
 class HandshakeRequest:
     """Opens a Raft connection: identifies the caller, and names the node `to` that it expects. `cluster_id` is empty
-    while there is none yet. `host` and `port` are where the caller listens; an earlier release sends neither."""
+    while there is none yet. `host` and `port` are where the caller listens, if it knows that."""
 
     protocol_version: int
     cluster_id: str

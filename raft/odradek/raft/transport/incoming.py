@@ -17,8 +17,8 @@ from odradek.raft.transport.connection import (
     HANDSHAKE,
     MAYBE_DONE,
     NOT_DONE,
-    Connection,
     ConnectionEnd,
+    SocketConnection,
 )
 from odradek.raft.transport.handshake import HandshakeRefusal, HandshakeRequest, HandshakeResponse
 from odradek.raft.transport.limits import TransportLimits
@@ -49,13 +49,13 @@ class IncomingConnections:
         self._node_id = node_id
         self._on_handshake, self._on_batch, self._on_ask = on_handshake, on_batch, on_ask
         self._limits = limits
-        self._new: dict[Connection, asyncio.TimerHandle] = {}
+        self._new: dict[SocketConnection, asyncio.TimerHandle] = {}
         """The connections whose handshake has not arrived, with its timeout."""
-        self._accepted: dict[int, tuple[Connection, int]] = {}
+        self._accepted: dict[int, tuple[SocketConnection, int]] = {}
         """By node id: the peer's connection, and the random id of its process."""
         self._asked: set[asyncio.Task[None]] = set()
 
-    def add(self, connection: Connection, source: str) -> None:
+    def add(self, connection: SocketConnection, source: str) -> None:
         """Serve a new connection from the address `source`."""
         timeout_s, silent = self._limits.handshake_timeout_ms / 1000, ConnectionEnd("no handshake arrived")
         self._new[connection] = asyncio.get_running_loop().call_later(timeout_s, connection.close, silent)
@@ -82,12 +82,14 @@ class IncomingConnections:
         """The ids of the nodes that are connected."""
         return tuple(self._accepted)
 
-    def _forget(self, connection: Connection) -> None:
+    def _forget(self, connection: SocketConnection) -> None:
         if (timer := self._new.pop(connection, None)) is not None:
             timer.cancel()
         self._accepted = {peer: one for peer, one in self._accepted.items() if one[0] is not connection}
 
-    def _on_first_frame(self, connection: Connection, source: str, kind: int, _: int, payload: bytes) -> None:
+    def _on_first_frame(
+        self, connection: SocketConnection, source: str, kind: int, _: int, payload: bytes
+    ) -> None:
         self._new.pop(connection).cancel()
         try:
             handshake = decode_handshake(payload if kind == HANDSHAKE else b"")
@@ -107,7 +109,9 @@ class IncomingConnections:
         connection.on_frame = partial(self._on_frame, connection, handshake.node_id)
         connection.send(HANDSHAKE, 0, encode_handshake_response(answer))
 
-    def _on_frame(self, connection: Connection, sender: int, kind: int, number: int, payload: bytes) -> None:
+    def _on_frame(
+        self, connection: SocketConnection, sender: int, kind: int, number: int, payload: bytes
+    ) -> None:
         try:
             if kind == BATCH:
                 decode = _decode_repeated if len(payload) <= REPEATED_BYTES_MAX else decode_batch
@@ -126,7 +130,7 @@ class IncomingConnections:
             logger.exception("messages from node %d could not be processed", sender)
             connection.close(ConnectionEnd("it had an internal error"))
 
-    async def _answer(self, connection: Connection, number: int, request: bytes) -> None:
+    async def _answer(self, connection: SocketConnection, number: int, request: bytes) -> None:
         try:
             kind, payload = ANSWER, await self._on_ask(request)
         except ValueError as error:

@@ -14,19 +14,18 @@ from typing import Any, Final
 from odradek.common.addresses import format_address
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.raft.core.messages import Heartbeat, HeartbeatResponse, Message
-from odradek.raft.ports import Address, Batch, CannotBeAskedError, NotAskedError
+from odradek.raft.ports import Address, Batch, NotAskedError
 from odradek.raft.transport.connection import (
     ANSWER,
     ASK,
     BATCH,
     HANDSHAKE,
     MAYBE_DONE,
-    NO_REQUESTS,
     NOT_DONE,
-    Connection,
     ConnectionEnd,
+    SocketConnection,
 )
-from odradek.raft.transport.handshake import HandshakeRequest, HandshakeResponse, given_up
+from odradek.raft.transport.handshake import HandshakeRequest, HandshakeResponse
 from odradek.raft.transport.limits import TransportLimits
 from odradek.raft.transport.message_codec import (
     REPEATED_BYTES_MAX,
@@ -41,7 +40,7 @@ from odradek.raft.transport.send_queue import SendQueue
 
 logger = logging.getLogger(__name__)
 
-Dial = Callable[[Address], Awaitable[Connection]]
+Dial = Callable[[Address], Awaitable[SocketConnection]]
 """Opens a connection to a peer within a limited time. Raises OSError, and PermissionError if the peer refuses it."""
 UNREACHABLE_AFTER_FAILURES: Final = 8
 """A warning is logged only after this many failed attempts in a row (about 5 s), because nodes start at different
@@ -52,7 +51,6 @@ _ERRORS: Final = {
     _TIMED_OUT: TimeoutError,
     NOT_DONE: NotAskedError,
     MAYBE_DONE: ConnectionResetError,
-    NO_REQUESTS: CannotBeAskedError,
 }
 
 
@@ -72,7 +70,7 @@ class PeerLink:
     ) -> None:
         self.peer = peer
         self.addresses = addresses
-        self._connection: Connection | None = None
+        self._connection: SocketConnection | None = None
         """None until the peer has accepted the handshake, and while the link is down."""
         self._last_failure = "it has not answered yet"
         self._dial = dial
@@ -292,7 +290,7 @@ class PeerLink:
             logger.exception("the connection to node %d failed", self.peer)
             return ConnectionEnd(repr(error))
 
-    async def _use(self, connection: Connection) -> ConnectionEnd:
+    async def _use(self, connection: SocketConnection) -> ConnectionEnd:
         handshake, timeout_ms = self._handshake_for(self.peer), self._limits.handshake_timeout_ms
         answer: asyncio.Future[bytes] = self._loop.create_future()
 
@@ -311,15 +309,12 @@ class PeerLink:
         response = decode_handshake_response(answer.result())
         if response.node_id != self.peer:
             return ConnectionEnd(f"node {response.node_id} answers there", is_refusal=True)
-        if response.history != handshake.history and not handshake.is_blank:
-            # The peer runs an earlier release, which does not compare the lineage of logs.
-            return ConnectionEnd(given_up(self.peer), is_refusal=True)
         self._begin(connection, response)
         end = await asyncio.shield(connection.ended)
         logger.info("the connection to node %d broke: %s", self.peer, end.reason)
         return end
 
-    def _begin(self, connection: Connection, response: HandshakeResponse) -> None:
+    def _begin(self, connection: SocketConnection, response: HandshakeResponse) -> None:
         self._connection = connection
         self._was_up = True
         self.addresses.on_answer()

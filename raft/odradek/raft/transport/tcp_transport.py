@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, Final
 
 from odradek.raft.ports import Address, Batch, NotAskedError
-from odradek.raft.transport.connection import Connection
+from odradek.raft.transport.connection import SocketConnection
 from odradek.raft.transport.handshake import (
     PROTOCOL_VERSION,
     Handshake,
@@ -92,7 +92,7 @@ class TcpTransport:
         self._dial = dial
         self._adjust()
 
-    def accept(self, connection: Connection, source: str) -> None:
+    def accept(self, connection: SocketConnection, source: str) -> None:
         """Serve a connection that a node at the address `source` has opened. The caller has authenticated it."""
         self._incoming.add(connection, source)
 
@@ -109,8 +109,8 @@ class TcpTransport:
     async def ask(self, to: int, frame: bytes, timeout_ms: int) -> bytes:
         """Send a Kafka request to another controller, and return its response.
 
-        Raises NotAskedError if nothing was done, and CannotBeAskedError if the peer has an earlier release.
-        ConnectionError and TimeoutError leave open whether the request was carried out.
+        Raises NotAskedError if nothing was done. ConnectionError and TimeoutError leave open whether the request was
+        carried out.
         """
         link = self._links.get(to)
         if link is None:

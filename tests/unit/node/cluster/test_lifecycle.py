@@ -35,7 +35,7 @@ class Controller:
         self.heard = []
         self.shortened = []
         self.epoch = 10
-        self.shards = 0
+        self.shards = 8
         self.is_in_image = False
         self.on_heartbeat = lambda: None
 
@@ -93,11 +93,10 @@ async def test_registration_is_repeated_until_there_is_a_controller():
 
 
 async def test_a_node_with_other_coordinator_shards_does_not_join():
-    """It would not find what consumer groups have committed. Controllers of earlier releases do not tell theirs."""
+    """It would not find what consumer groups have committed."""
     controller = Controller()
     lifecycle, _ = made(controller)
-    for controller.shards in (0, 8):
-        await lifecycle.register()
+    await lifecycle.register()
     controller.shards = 5
     with pytest.raises(RegistrationRefusedError, match=r"shards is 8, but .* set it to 5"):
         await lifecycle.register()
@@ -256,7 +255,7 @@ async def test_a_node_that_is_not_registered_says_why_at_once_and_once(caplog):
         (AWAY, "c1:9093 refuses"),
         (
             BrokerHeartbeatResponse(error_code=int(ErrorCode.CLUSTER_AUTHORIZATION_FAILED)),
-            "inter.broker.listener.name",
+            "ClusterAction",
         ),
     ],
 )

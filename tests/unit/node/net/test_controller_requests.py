@@ -11,13 +11,13 @@ from odradek.node.net.peer import PeerNotReachedError, PeerUnavailableError
 from odradek.node.net.reachability import Reachability
 from odradek.proto.kafka.headers import decode_request_header
 from odradek.proto.kafka.messages.controller import BrokerHeartbeatRequest, BrokerHeartbeatResponse
-from odradek.raft.ports import CannotBeAskedError, NotAskedError
+from odradek.raft.ports import NotAskedError
 
-FROM_THE_CONTROLLER, FROM_THE_BROKER = 1, 2
+FROM_THE_CONTROLLER = 1
 
 
 class Others:
-    """Controller listeners and brokers in one."""
+    """The controller listeners of other nodes."""
 
     def __init__(self, failure=None, port=None):
         self._failure = failure
@@ -30,15 +30,12 @@ class Others:
         answer = BrokerHeartbeatResponse(error_code=FROM_THE_CONTROLLER)
         return b"".join(encode_response_frame(0, header.api_key, header.api_version, answer))[4:]
 
-    async def request(self, node_id, message, version, timeout_ms):
-        return BrokerHeartbeatResponse(error_code=FROM_THE_BROKER)
-
     def address_of(self, node_id):
         return None if self._port is None else ("127.0.0.1", self._port)
 
 
 def requests_to(others):
-    return ControllerRequests(others.ask, others.address_of, others, Reachability(100, lambda: None))
+    return ControllerRequests(others.ask, others.address_of, Reachability(100, lambda: None))
 
 
 async def heartbeat(others):
@@ -49,10 +46,6 @@ async def heartbeat(others):
 
 async def test_it_is_asked_on_its_controller_listener():
     assert await heartbeat(Others()) == FROM_THE_CONTROLLER
-
-
-async def test_a_node_of_an_earlier_release_is_asked_as_a_broker():
-    assert await heartbeat(Others(CannotBeAskedError("UNIMPLEMENTED"))) == FROM_THE_BROKER
 
 
 async def test_a_request_that_was_not_sent_is_told_from_one_that_may_have_been_carried_out():

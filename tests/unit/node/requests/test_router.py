@@ -70,7 +70,7 @@ class Cluster:
 
     def __init__(self, first, successor=3):
         self.first, self.successor, self.active_controller_id = first, successor, 2
-        self.events, self.image, self.catch_up_s, self.data_level = [], self, 0, 0
+        self.events, self.image, self.catch_up_s = [], self, 0
         table = [api._replace(handler=self.handler) for api in TABLE]
         self.router = Router(
             table, None, self, self, self, self, self.catch_up, NodeConfig(), partial(authorize, ACCESS)
@@ -104,10 +104,10 @@ class Cluster:
             await asyncio.Event().wait()
         if isinstance(outcome, Exception):
             raise outcome
-        if outcome or not isinstance(request, EnvelopeRequest):
+        if outcome not in (E.NONE, E.NOT_COORDINATOR) or not isinstance(request, EnvelopeRequest):
             return error_response(request, outcome)
         api = self.router.apis[self.asked.INFO.key]
-        frame = encode_response_frame(0, api.key, api.max_version, error_response(self.asked, E.NONE))
+        frame = encode_response_frame(0, api.key, api.max_version, error_response(self.asked, outcome))
         return EnvelopeResponse(response_data=b"".join(frame)[4:])
 
     async def call(self, request, seconds=5, **more):
@@ -189,7 +189,7 @@ async def test_the_caller_of_a_grpc_commit_learns_of_each_unknown_outcome():
 
 async def test_a_request_that_may_be_late_is_sent_again_within_its_attempt():
     cluster = Cluster(MAY_BE_LATE, 2)
-    cluster.asked, cluster.data_level = DeleteGroupsRequest(groups_names=["g"]), 4
+    cluster.asked = DeleteGroupsRequest(groups_names=["g"])
     response = await cluster.router.attempt(CLIENT, cluster.asked, after(5))
     assert (set(errors_in(response)), cluster.events) == ({E.NONE}, [2, 2])
 

@@ -12,11 +12,11 @@ from tests.support.waiting import until
 from odradek.node.config import ConfigError
 from odradek.node.net.peer import PeerUnavailableError
 from odradek.node.quorum.quorum import LocalQuorum
-from odradek.node.server import dynamic_quorum
+from odradek.node.server import controller_listener, dynamic_quorum
 from odradek.proto.kafka.api import ApiKey
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
-from odradek.proto.kafka.messages.between_nodes import OpenRaftStreamRequest
+from odradek.proto.kafka.messages.between_nodes import OpenRaftStreamRequest, OpenRaftStreamResponse
 from odradek.proto.kafka.messages.cluster import (
     DescribeClusterRequest,
     UnregisterControllerRequest,
@@ -121,10 +121,21 @@ async def test_a_controller_that_seeks_the_quorum_is_told_its_principal(
     await until(lambda: "only super.users, which lacks 'User:stranger'" in caplog.text)
 
 
+async def test_a_controller_that_knows_no_frames_is_called_too_old_in_both_directions(
+    controllers, caplog, monkeypatch
+):
+    await controllers.launch(1, controllers.voters(1))
+    assert (await controllers.ask(1, OpenRaftStreamRequest(), 0)).error_code
+    assert "the caller runs a release that is too old" in caplog.text
+    monkeypatch.setattr(controller_listener, "OpenRaftStreamResponse", lambda **_: OpenRaftStreamResponse())
+    with pytest.raises(PermissionError, match=r"too old .* stop all nodes"):
+        await controllers.servers[1]._quorum.connections.open((HOST, controllers.ports[1]))
+
+
 async def test_a_controller_that_only_the_acls_let_in_is_named(controllers, caplog):
     settings = AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"}
     await controllers.launch(1, settings | controllers.voters(1))
-    assert not (await controllers.ask(1, OpenRaftStreamRequest(), 0)).error_code
+    assert not (await controllers.ask(1, OpenRaftStreamRequest(uses_frames=True), 0)).error_code
     assert "connects as 'User:ANONYMOUS', which is not in super.users" in caplog.text
 
 

@@ -147,29 +147,6 @@ async def test_a_peer_that_does_not_keep_up_loses_the_oldest(caplog):
         assert owner.events == ["handshake", "up"]
 
 
-async def test_a_peer_of_an_earlier_release_whose_log_was_given_up(caplog):
-    """It accepts this node, because it knows no histories."""
-
-    async def accept_all(context):
-        await context.read()
-        await context.write(encode_handshake_response(RESPONSE))
-        await context.read()
-
-    class Forced(Owner):
-        def handshake_for(self, peer):
-            return replace(super().handshake_for(peer), history="1111")
-
-    async with peer(accept_all) as port:
-        owner = Forced()
-        link = owner.link(port)
-        link.start()
-        await owner.heard("handshake", 2)
-        await link.stop()
-    assert owner.events == ["handshake", "handshake"]
-    (line,) = caplog.messages
-    assert "the cluster continued without node 2" in line
-
-
 async def test_what_waited_when_a_stream_broke_is_not_for_the_next_process():
     reached, lives, numbers = asyncio.Event(), list[int](), list[int]()
 

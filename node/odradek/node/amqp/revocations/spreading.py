@@ -1,7 +1,7 @@
 """Takes revocations from publishers and from other nodes, and has every broker apply them.
 
 A node sends its own clients' revocations to each broker until that has answered. A broker that has restarted has
-forgotten all, so it gets from each node all that this remembers. A broker of a release before 0.5.0 gets none.
+forgotten all, so it gets from each node all that this remembers.
 """
 
 from __future__ import annotations
@@ -19,10 +19,8 @@ from odradek.node.amqp.revocations.held_tasks import HeldTasks
 from odradek.node.amqp.revocations.memory import NAMES_AT_ONCE_MAX, Revocation, RevocationMemory, Revoker
 from odradek.node.amqp.revocations.names import revoked_by
 from odradek.node.calls.call import CallPorts
-from odradek.node.metadata.data_levels import DATA_VERSION, REVOCATIONS_LEVEL
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.requests.router import after
-from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
 from odradek.proto.kafka.messages.between_nodes import RevokeTasksRequest
 
 _APPLY_S: Final = 2.0
@@ -41,7 +39,6 @@ class _Recipient:
         self.known_before = known_before
         """The number of the last revocation before its start."""
         self.has_got = 0
-        self.is_served: bool | None = None
         self.sending: asyncio.Task[None] | None = None
 
 
@@ -147,23 +144,9 @@ class Revocations:
             if one.revoker.is_local or one.number <= recipient.known_before
         )
         for request in _requests(lacking):
-            if recipient.is_served is None:
-                recipient.is_served = await self._is_served_by(node_id)
-            if not recipient.is_served:
-                return recipient.is_served is not None
             if (await router.send(router.own, request, after(_ATTEMPT_S), to=node_id)).error_code:
                 return False
         return True
-
-    async def _is_served_by(self, node_id: int) -> bool | None:
-        """Whether a broker knows RevokeTasks, or None if it does not answer."""
-        router = self._ports.router
-        request = ApiVersionsRequest(client_software_name="odradek", client_software_version="1")
-        response = await router.send(router.own, request, after(_ATTEMPT_S), to=node_id, version=4)
-        if response.error_code:
-            return None
-        features = response.supported_features
-        return any(one.name == DATA_VERSION and one.max_version >= REVOCATIONS_LEVEL for one in features)
 
 
 def may_write(ports: CallPorts, revoker: Revoker, topic: str) -> bool:

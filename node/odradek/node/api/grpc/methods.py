@@ -36,7 +36,6 @@ class GrpcCall(ClientCall):
 
     `claim` accounts for the memory of the current request, and at the end for that of the response. The server releases
     it. `request_bytes` is the size of the current request.
-    `is_forwarded`: the caller is a node of an earlier release, which forwards gRPC calls during a rolling upgrade.
     `is_internal`: the call came to `odradek.grpc.internal.listener`.
     `is_for_other_leader`: the client cannot reach the leader of the call's partitions, and asks this node to forward.
     `needs_service`: the server ends the call if the node goes out of service, and then sets `why_sent_away`.
@@ -46,7 +45,6 @@ class GrpcCall(ClientCall):
     __slots__ = (
         "claim",
         "is_for_other_leader",
-        "is_forwarded",
         "is_internal",
         "is_login_over",
         "needs_service",
@@ -62,7 +60,6 @@ class GrpcCall(ClientCall):
         context: RequestContext,
         deadline_s: float | None = None,
         *,
-        is_forwarded: bool = False,
         is_internal: bool = False,
         is_for_other_leader: bool = False,
     ) -> None:
@@ -70,7 +67,6 @@ class GrpcCall(ClientCall):
         self.node = node
         self.claim = MemoryClaim(node.memory)
         self.request_bytes = 0
-        self.is_forwarded = is_forwarded
         self.is_internal = is_internal
         self.is_for_other_leader = is_for_other_leader
         self.is_login_over = False

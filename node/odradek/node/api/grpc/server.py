@@ -34,7 +34,6 @@ from odradek.proto.call_metadata import CLUSTER_ID_KEY, LEADER_ID_KEY
 from odradek.proto.kafka.errors import ErrorCode
 
 CLIENT_ID_KEY: Final = "client-id"
-FORWARDED_KEY: Final = "odradek-forwarded"
 STOP_GRACE_S: Final = 1.0
 KEEPALIVE_MS: Final = 10_000
 """The server pings a connection that is silent for this long, and closes it after as long again."""
@@ -244,7 +243,6 @@ class GrpcServer:
             self._node,
             client,
             deadline_s,
-            is_forwarded=FORWARDED_KEY in metadata,
             is_internal=self._is_internal,
             is_for_other_leader=LEADER_ID_KEY in metadata
             and metadata[LEADER_ID_KEY] != str(self._node.node_id),

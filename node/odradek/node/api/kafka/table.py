@@ -2,7 +2,7 @@
 
 Columns: key, first and last version, handler, owner, resource and operation for the access check, and how to find the
 key of the owner. `requests/api` explains them. A node's own requests use the last version that names topics by name
-and that earlier releases serve.
+and that the previous release serves.
 """
 
 from typing import Final

@@ -10,7 +10,7 @@ session ends with the lease.
 
 A new active controller gives every broker a fresh session and a fresh lease. That outlasts any lease from the previous
 controller, which renewed leases only before this election (a quorum confirmed each), and only for a length that is
-stored in the metadata. An older broker that reports no lease gets this controller's timeout.
+stored in the metadata. A registration without a lease gets this controller's timeout.
 
 A new process with a registered broker id takes over at once if the old one's session has expired, it was allowed to
 shut down, this controller has not heard from it, or its connection is gone. Otherwise the new process waits two

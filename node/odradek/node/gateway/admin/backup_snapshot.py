@@ -23,7 +23,6 @@ from odradek.common.slices import Steps, collect, run
 from odradek.node.calls.call import CallError, ClientCall, check
 from odradek.node.calls.leader_offsets import Listed, list_offsets, look_up
 from odradek.node.metadata.image import NO_LEADER, MetadataImage
-from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import (
     ExportShardRequest,
     ExportShardResponse,
@@ -110,8 +109,5 @@ async def _export(
         )
     )
     for response in responses:
-        # A node closes the connection at an unknown API.
-        if response.error_code == ErrorCode.REQUEST_TIMED_OUT:
-            response.error_message = "a coordinator does not answer: do all nodes run release 0.3.0 or later?"
         check(response.error_code, response.error_message)
     return responses

@@ -77,7 +77,7 @@ class ScramUsers:
         """Set when a login makes it necessary to ask the other controllers for their users (`on_peer_user`)."""
         self._peer_users: dict[str, ScramRecord] = {}
         """The users that other controllers have named as their own, until this node has the current metadata."""
-        self._has_silent_peer = self._has_reminded = False
+        self._has_reminded = False
         self._provisional: dict[asyncio.Transport, _Claim] = {}
         self._writing: asyncio.Task[None] | None = None
         self._failures = RateLimitedLog(log)
@@ -150,10 +150,8 @@ class ScramUsers:
         return encode_to_bytes(row or ScramRecord(user=user), 0)
 
     def on_peer_user(self, record: bytes) -> None:
-        """Remembers the user that another controller has named as its own. An earlier release sends an empty record."""
-        if not record:
-            self._has_silent_peer = True
-        elif not self.is_current:
+        """Remembers the user that another controller has named as its own."""
+        if not self.is_current:
             row = decode_exactly(ScramRecord, 0, record)
             self._peer_users[row.user] = row
 
@@ -165,7 +163,7 @@ class ScramUsers:
         return (self._is_named(user) or user in self._recovered) and self._holds(*claim)
 
     def _is_named(self, user: str) -> bool:
-        return not self.is_current and (user in self._peer_users or self._has_silent_peer)
+        return not self.is_current and user in self._peer_users
 
     def decoy(self, user: str, mechanism: ScramMechanism) -> Credential:
         """Fakes a credential for an unknown user. It derives from a stored one, so all nodes send the same salt."""

@@ -29,8 +29,8 @@ class OpenRaftStreamResponse(Message, key=10000, versions="0", flexible="0+"):
 
 
 class OpenRaftStreamRequest(Request[OpenRaftStreamResponse], key=10000, versions="0", flexible="0+"):
-    """After a response without an error, the connection carries Raft: as frames (`raft/transport/connection`) if both
-    nodes have set `uses_frames`, and else as gRPC, which is all that an earlier release knows."""
+    """After a response without an error, the connection carries Raft's frames (`raft/transport/connection`). Both
+    nodes must set `uses_frames`."""
 
     uses_frames: bool = boolean("0+", tag=0)
 
@@ -158,33 +158,33 @@ class FindQuorumResponse(Message, key=10004, versions="0", flexible="0+"):
     """Without a log: those that it would found a quorum with."""
     controllers: list[Controller] = array("Controller", "0+")
     tells_shards: bool = boolean("0+", tag=0)
-    """False from an earlier release."""
+    """Always true from a controller. Only release 0.6.0 reads it."""
     shards: list[Shard] = array("Shard", "0+", tag=1)
     """The coordinator shards that it leads."""
     error_message: str | None = string("0+", nullable="0+", default=None, tag=2)
     own_user: bytes = octets("0+", tag=3)
     """A `ScramRecord` of the metadata, for the user with which it logs in. Only on a controller listener."""
     coordinator_shards: int = int32("0+", tag=4)
-    """How many it has, or would give a new cluster. 0 from an earlier release."""
+    """How many it has, or would give a new cluster."""
     guesses_shards: bool = boolean("0+", tag=5)
     """Whether it has yet to check and store that number."""
     release: str = string("0+", tag=6)
-    """Empty before 0.3.0. A node that is only a broker sends this and the next field with its error."""
+    """A node that is only a broker sends this and the next field with its error."""
     listed_voters: list[int] = array(int32, "0+", tag=7)
     """The ids in its `controller.quorum.voters`."""
     founds_alone: bool = boolean("0+", tag=8)
     """Whether it is a controller whose settings name no other."""
     reports_traffic: bool = boolean("0+", tag=9)
-    """Whether it serves ReportTraffic. A node that is only a broker sends it too."""
+    """Always true. Release 0.6.0 sends ReportTraffic only to a node that sets it."""
     condition: Condition | None = struct("Condition", "0+", nullable="0+", default=None, tag=10)
-    """None from releases up to 0.5.0. A node that is only a broker sends it too."""
+    """A node that is only a broker sends it too."""
 
 
 class FindQuorumRequest(Request[FindQuorumResponse], key=10004, versions="0", flexible="0+"):
     """A node asks a controller which quorum it belongs to."""
 
     relay_to: int = int32("0+", default=-1, tag=0)
-    """Another node, which the receiver is to ask, and whose response it returns. Releases up to 0.5.0 ignore it."""
+    """Another node, which the receiver is to ask, and whose response it returns."""
 
 
 class RetireNodeResponse(Message, key=10010, versions="0", flexible="0+"):
@@ -229,7 +229,7 @@ class ShareRange(Struct):
     suspicion: int = int8("0+", tag=4)
     """See `queues/state/poison` in the node."""
     is_in_flight: bool = boolean("0+", tag=5)
-    """Whether they are in flight, as in SQS, until `due_ms`. Like the next field, it needs data format 22."""
+    """Whether they are in flight, as in SQS, until `due_ms`."""
     first_received_ms: int = int64("0+", tag=6)
 
 
@@ -386,13 +386,13 @@ class ShareAction(IntEnum):
     CANCEL_ONE = 6
     REDRIVE_ONE = 7
     DROP_ONE = 8
-    """These three change the record at `offset` and set `changed`, or fail. A node of 0.3.0 does neither."""
+    """These three change the record at `offset` and set `changed`, or fail."""
     HAND_OVER = 9
-    """A new leader asks the previous one to store its last changes. A node of 0.4.0 stores none."""
+    """A new leader asks the previous one to store its last changes."""
     TAKE_OVER = 10
-    """A single active consumer begins. The leader first releases what the previous one has lost. Needs format 19."""
+    """A single active consumer begins. The leader first releases what the previous one has lost."""
     COUNT_REFUSED = 11
-    """Adds `refused` to the queue's discarded messages. A node of 0.5.0 takes it for a PEEK at nothing."""
+    """Adds `refused` to the queue's discarded messages."""
 
 
 class ShareRecordState(IntEnum):
@@ -487,7 +487,7 @@ class ReportOffsetsResponse(Message, key=10007, versions="0", flexible="0+"):
         members: int = int32("0+")
         topics: list[ReportOffsetsResponse.CommittedTopic] = array("CommittedTopic", "0+")
         is_subscribed: bool = boolean("0+", tag=0)
-        """Whether it has members, and their topics are known. False for a share group, and from 0.3.0."""
+        """Whether it has members, and their topics are known. False for a share group."""
         subscribed_ids: list[bytes] = array(uuid, "0+", tag=1)
         assigned_ms: int = int64("0+", default=-1, tag=2)
         """The wall time at which they got their partitions. -1 during a rebalance, or if it is not known."""
@@ -509,7 +509,7 @@ class ReportOffsetsRequest(Request[ReportOffsetsResponse], key=10007, versions="
     topic_ids: list[bytes] = array(uuid, "0+", tag=2)
     """Only the partitions of these topics. Empty: all."""
     group_ids: list[str] = array(string, "0+", tag=3)
-    """Only these groups. Empty: all. 0.3.0 sends all."""
+    """Only these groups. Empty: all."""
 
 
 class ClusterSample(Struct):
@@ -617,9 +617,9 @@ class ExportShardRequest(Request[ExportShardResponse], key=10011, versions="0", 
     shard: int = int32("0+")
     part: int = int8("0+")
     topic_ids: list[bytes] = array(uuid, "0+", tag=0)
-    """Narrows GROUPS to the share groups' states in these topics, without progress and ranges. 0.3.0 sends all."""
+    """Narrows GROUPS to the share groups' states in these topics, without progress and ranges."""
     offline_topics: list[str] = array(string, "0+", tag=1)
-    """TRANSACTIONS does not wait for the markers in these topics. 0.3.0 does."""
+    """TRANSACTIONS does not wait for the markers in these topics."""
 
 
 class RestoreCommitsResponse(Message, key=10031, versions="0", flexible="0+"):
@@ -627,7 +627,7 @@ class RestoreCommitsResponse(Message, key=10031, versions="0", flexible="0+"):
 
 
 class RestoreCommitsRequest(Request[RestoreCommitsResponse], key=10031, versions="0", flexible="0+"):
-    """Asks the leader of a coordinator shard to store commits of another cluster. It needs data format 21."""
+    """Asks the leader of a coordinator shard to store commits of another cluster."""
 
     shard: int = int32("0+")
     replaces: bool = boolean("0+")
@@ -649,7 +649,7 @@ class RestoreShareGroupRequest(Request[RestoreShareGroupResponse], key=10008, ve
     group_id: str = string("0+")
     states: list[SharePartitionUpdate] = array(SharePartitionUpdate, "0+")
     ends: list[End] = array("End", "0+", tag=0)
-    """If there are any, the request only notes where a deleted queue ended. Not for a node of 0.3.0."""
+    """If there are any, the request only notes where a deleted queue ended."""
 
 
 class RestoreMetadataResponse(Message, key=10009, versions="0", flexible="0+"):
@@ -665,7 +665,7 @@ class RestoreMetadataRequest(Request[RestoreMetadataResponse], key=10009, versio
         record: bytes = octets("0+")
         """A `ScramRecord` of the metadata."""
         access_keys: list[bytes] = array(octets, "0+", tag=0)
-        """Its `AccessKeyRecord`s. The sender has raised the data format, so no controller ignores them."""
+        """Its `AccessKeyRecord`s."""
 
     class Note(Struct):
         """Configs of a topic that the controller remembers for queues, or the notes of `odradek migrate`."""
@@ -683,11 +683,11 @@ class RestoreMetadataRequest(Request[RestoreMetadataResponse], key=10009, versio
     amqp_exchanges: list[bytes] = array(octets, "0+", tag=2)
     declared_queues: list[bytes] = array(octets, "0+", tag=3)
     amqp_bindings: list[bytes] = array(octets, "0+", tag=4)
-    """Records of `metadata/amqp_tables`. The sender has raised the data format, so no controller ignores them."""
+    """Records of `metadata/amqp_tables`."""
     migration_notes: list[Note] = array("Note", "0+", tag=5)
     sns_topics: list[bytes] = array(octets, "0+", tag=6)
     sns_subscriptions: list[bytes] = array(octets, "0+", tag=7)
-    """Records of `metadata/sns_tables`, for which the sender has raised the data format too."""
+    """Records of `metadata/sns_tables`."""
 
 
 class RaiseEpochsResponse(Message, key=10029, versions="0", flexible="0+"):
@@ -743,9 +743,9 @@ class ChangeTopologyRequest(Request[ChangeTopologyResponse], key=10013, versions
     group_configs: list[str] = array(string, "0+")
     """Those of a new queue, as name=value."""
     leader_id: int = int32("0+", default=-1, tag=0)
-    """The broker at which a new queue is declared, or -1 for none. Release 0.4.0 ignores it."""
+    """The broker at which a new queue is declared, or -1 for none."""
     spreads_connections: bool = boolean("0+", tag=1)
-    """Whether all processes of that broker's host serve clients. Release 0.5.0 ignores it."""
+    """Whether all processes of that broker's host serve clients."""
 
 
 class AwaitMetadataResponse(Message, key=10014, versions="0", flexible="0+"):
@@ -763,7 +763,7 @@ class WakeShareMemberResponse(Message, key=10026, versions="0", flexible="0+"):
 
 
 class WakeShareMemberRequest(Request[WakeShareMemberResponse], key=10026, versions="0", flexible="0+"):
-    """Has a node's member send a heartbeat now, because its state at the coordinator has changed. Needs format 19."""
+    """Has a node's member send a heartbeat now, because its state at the coordinator has changed."""
 
     group_id: str = string("0+")
     member_id: str = string("0+")
@@ -789,7 +789,7 @@ class BatchedShareHeartbeatResponse(Message, key=10019, versions="0", flexible="
 class BatchedShareHeartbeatRequest(
     Request[BatchedShareHeartbeatResponse], key=10019, versions="0", flexible="0+"
 ):
-    """Keeps a node's members of one shard's share groups alive (`queues/members`). Needs format 18."""
+    """Keeps a node's members of one shard's share groups alive (`queues/members`)."""
 
     class ListedGroup(Struct):
         group_id: str = string("0+")
@@ -819,7 +819,7 @@ class ForwardRepliesResponse(Message, key=10020, versions="0", flexible="0+"):
 
 
 class ForwardRepliesRequest(Request[ForwardRepliesResponse], key=10020, versions="0", flexible="0+"):
-    """Passes AMQP's direct replies to the node of their consumers (`amqp/replies`). Needs format 18."""
+    """Passes AMQP's direct replies to the node of their consumers (`amqp/replies`)."""
 
     class DirectReply(Struct):
         vhost: str = string("0+")
@@ -843,7 +843,7 @@ class RevokeTasksResponse(Message, key=10017, versions="0", flexible="0+"):
 
 
 class RevokeTasksRequest(Request[RevokeTasksResponse], key=10017, versions="0", flexible="0+"):
-    """Tells a broker which of Celery's tasks are revoked (`amqp/revocations`). Not for a node before 0.5.0."""
+    """Tells a broker which of Celery's tasks are revoked (`amqp/revocations`)."""
 
     class RevokedTasks(Struct):
         vhost: str = string("0+")
@@ -866,9 +866,7 @@ class WatchQueuesResponse(Message, key=10018, versions="0", flexible="0+"):
 
 
 class WatchQueuesRequest(Request[WatchQueuesResponse], key=10018, versions="0", flexible="0+"):
-    """Sets and cancels a node's watches at a leader, or polls for those that have woken (`queues/consuming/watches`).
-
-    From level 18 of `odradek.data.version` on."""
+    """Sets and cancels a node's watches at a leader, or polls for the woken ones (`queues/consuming/watches`)."""
 
     class WatchedPartition(Struct):
         topic_id: bytes = uuid("0+")
@@ -896,7 +894,7 @@ class CompactQueueResponse(Message, key=10023, versions="0", flexible="0+"):
 
 
 class CompactQueueRequest(Request[CompactQueueResponse], key=10023, versions="0", flexible="0+"):
-    """Lets a replica remove the finished messages of a queue's partition. It needs data format 18."""
+    """Lets a replica remove the finished messages of a queue's partition."""
 
     topic_id: bytes = uuid("0+")
     partition: int = int32("0+")
@@ -925,11 +923,11 @@ class CountQueuesResponse(Message, key=10024, versions="0", flexible="0+"):
     counts: list[QueueCount] = array("QueueCount", "0+")
     """In the order of the request. The list ends early if the broker has run out of time."""
     partition_counts: list[PartitionCount] = array("PartitionCount", "0+", tag=0)
-    """The same for `partitions`, but with at least one entry. A node of 0.5.0 sends none."""
+    """The same for `partitions`, but with at least one entry."""
 
 
 class CountQueuesRequest(Request[CountQueuesResponse], key=10024, versions="0", flexible="0+"):
-    """Asks a broker for the numbers of messages in queues that it leads. It needs data format 19."""
+    """Asks a broker for the numbers of messages in queues that it leads."""
 
     class StoredPartition(Struct):
         group_id: str = string("0+")
@@ -951,7 +949,7 @@ class ReadShareGroupsResponse(Message, key=10028, versions="0", flexible="0+"):
 
 
 class ReadShareGroupsRequest(Request[ReadShareGroupsResponse], key=10028, versions="0", flexible="0+"):
-    """Asks a coordinator shard about many share groups, and changes nothing. It needs data format 19."""
+    """Asks a coordinator shard about many share groups, and changes nothing."""
 
     shard: int = int32("0+")
     group_ids: list[str] = array(string, "0+")
@@ -972,7 +970,7 @@ class AppendRestoredResponse(Message, key=10016, versions="0", flexible="0+"):
 
 
 class AppendRestoredRequest(Request[AppendRestoredResponse], key=10016, versions="0", flexible="0+"):
-    """Asks a partition's leader to append the batches of a backup. Not for a node before 0.5.0."""
+    """Asks a partition's leader to append the batches of a backup."""
 
     topic: str = string("0+")
     partition: int = int32("0+")

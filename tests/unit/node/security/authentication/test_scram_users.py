@@ -97,7 +97,7 @@ async def test_a_session_with_an_old_password_changes_nothing_and_ends_with_the_
     assert decode_exactly(ScramRecord, 0, told.own_user) == ScramRecord(user="node")
     lasting = Alter(upsertions=[upsertion("mine")]), DescribeDelegationTokenRequest()
     for login, requests in (
-        (("admin", "first"), (*lasting, OpenRaftStreamRequest(), PollControllerRequest())),
+        (("admin", "first"), (*lasting, OpenRaftStreamRequest(uses_frames=True), PollControllerRequest())),
         (("node", "new"), lasting),
     ):
         for request in requests:
@@ -113,7 +113,7 @@ async def test_a_raft_stream_with_the_outdated_password_of_the_node_itself_ends_
     (first,) = cluster.boot(1, voters=(1, 2), password="outdated")
     await until(lambda: cluster.servers[1]._quorum.groups)
     _, raft = await cluster.login(1, "node", "outdated")
-    assert (await raft.ask(OpenRaftStreamRequest(), 0)).error_code == E.NONE
+    assert (await raft.ask(OpenRaftStreamRequest(uses_frames=True), 0)).error_code == E.NONE
     cluster.boot(2, voters=(1, 2), password="outdated")
     await until(lambda: first.done() or cluster.servers[1]._node.authenticator.users.are_known)
     async with asyncio.timeout(5):  # a silent connection of Raft would be closed after 10 s anyway

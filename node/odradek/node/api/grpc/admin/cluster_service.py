@@ -199,14 +199,14 @@ async def _ask_voters(call: GrpcCall, voters: list[int], answer: pb.GetQuorumRes
     responses = [probe.response for probe in probes]
     told = {voter: one for voter, one in zip(voters, responses) if not one.error_code and one.has_log}
     answer.unreachable_voters.extend(voter for voter in voters if voter not in told)
-    for number, known_id in enumerate(call.node.coordinators.leaders()):
+    for number in range(call.node.coordinators.shard_count):
         led = [(voter, one) for voter in told for one in told[voter].shards if one.number == number]
         if led:
             leader_id, shard = max(led, key=lambda claim: claim[1].term)
             answer.shards.add(
                 shard=number, leader_id=leader_id, voters=shard.voters, current_voters=shard.current_voters
             )
-        elif known_id not in told or told[known_id].tells_shards:
+        else:
             answer.shards.add(shard=number, leader_id=-1)
 
 

@@ -18,8 +18,6 @@ from odradek.v1 import cluster_service_pb2 as cluster_pb
 from odradek.v1 import security_service_pb2 as pb
 
 _METHOD: Final = "DisconnectUser"
-_FIRST_RELEASE: Final = (0, 5)
-"""The first release that serves CloseConnections."""
 PATIENCE_S: Final = 10.0
 _ATTEMPT_S: Final = 2.0
 _PAUSE_S: Final = 0.1
@@ -47,9 +45,6 @@ async def _at_node(
     outcome = pb.NodeDisconnection(node_id=node.node_id, problem="it does not answer")
     if not node.reachable:
         return outcome
-    if _release_of(node.version) < _FIRST_RELEASE:
-        outcome.problem = "it runs a release before 0.5.0, and closes connections only when it restarts"
-        return outcome
     router = call.node.router
     give_up_s = min(after(PATIENCE_S), call.give_up_s)
     while after(0) < give_up_s:
@@ -66,8 +61,3 @@ async def _at_node(
             outcome.problem = "it cannot get the current metadata, and so may accept an old password again"
         await asyncio.sleep(_PAUSE_S)
     return outcome
-
-
-def _release_of(version: str) -> tuple[int, ...]:
-    """Return the major and the minor number. A release before 0.3.0 tells no version, and gets none."""
-    return tuple(int(part) for part in version.split(".")[:2] if part.isdecimal())

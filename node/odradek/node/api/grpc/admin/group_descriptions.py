@@ -1,7 +1,6 @@
 """Describes a group of any type as gRPC's `Group`, from the Kafka request that describes its type.
 
-DescribeGroups comes first: fields of our own in its response have the group's type and its rebalances. So a coordinator
-of an earlier release, which has only classic groups, gets no request that it does not serve.
+DescribeGroups comes first: fields of our own in its response have the group's type and its rebalances.
 """
 
 from __future__ import annotations
@@ -68,7 +67,7 @@ async def describe_group(call: GrpcCall, group_id: str, group: pb.Group) -> None
         kind = first.group_type or "classic"
         if kind not in DESCRIBING:
             check(first.error_code, group_id=group_id)
-            group.generation = max([0, *response.generations])  # an earlier release sends none
+            group.generation = max([0, *response.generations])
             await run(_add_classic(group, first))
             break
         (found,) = (await call.send(DESCRIBING[kind](group_ids=[group_id]))).groups

@@ -122,7 +122,7 @@ async def _reported_groups(
 
 
 async def _fetched(call: GrpcCall, group_id: str) -> ReportedGroup:
-    """Get a group's commits with OffsetFetch, which waits for an election, and which nodes before 0.3.0 serve."""
+    """Get a group's commits with OffsetFetch, which waits for an election."""
     everything = OffsetFetchRequest.OffsetFetchRequestGroup(group_id=group_id, topics=None)
     (fetched,) = (await call.send(OffsetFetchRequest(groups=[everything]))).groups
     check(fetched.error_code, group_id=group_id)

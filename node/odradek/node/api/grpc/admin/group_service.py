@@ -67,8 +67,6 @@ async def list_groups(
     paging = Paging("groups", filters, request.page_size, request.page_token)
     if paging.after:
         asked.first_group_id = str(paging.after[0])
-    if call.is_forwarded:  # the calling node merges the pages itself, and needs `coordinators` for that
-        return await _groups_at(call, call.node.node_id, asked, paging, with_assignors)
     leaders = [proxy_of(call.node.image, one) for one in call.node.coordinators.leaders()]
     alive = [broker.broker_id for broker in call.node.image.live_brokers]
     nodes = sorted({one for one in (call.node.node_id, *alive, *leaders) if one is not None})
@@ -130,12 +128,7 @@ async def _groups_at(
                 assignor=assignors.get(group.group_id),
                 coordinator_id=node,
             )
-        shards = listed.shards
-        if shards is None:  # a node of an earlier release does not list its shards
-            shards = [
-                shard for shard, leader in enumerate(call.node.coordinators.leaders()) if leader == node
-            ]
-        answer.coordinators.extend(shards)
+        answer.coordinators.extend(listed.shards or ())
         check(listed.error_code)
     except StatusError as refusal:
         answer.errors.append(error_message(ErrorCode[refusal.reason], f"node {node}: {refusal.message}"))

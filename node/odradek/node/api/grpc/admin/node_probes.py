@@ -13,7 +13,6 @@ from typing import Final, NamedTuple
 from odradek.node.node import Node
 from odradek.node.requests.router import after
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.kafka.messages.api_versions import ApiVersionsRequest
 from odradek.proto.kafka.messages.between_nodes import FindQuorumRequest, FindQuorumResponse
 from odradek.raft.ports import Address
 
@@ -48,7 +47,6 @@ async def probe_node(node: Node, node_id: int) -> NodeProbe:
             return NodeProbe(response, is_reachable=True)
         for detour in detours:
             found = await detour
-            # A relay of an earlier release answers about itself, and without a condition.
             if found.condition is not None and found.condition.node_id == node_id:
                 return NodeProbe(found, is_reachable=False)
         return NodeProbe(response, is_reachable=False)
@@ -67,14 +65,7 @@ async def _until(deadline: float, asking: Awaitable[FindQuorumResponse]) -> Find
 
 
 async def _ask_directly(node: Node, node_id: int, deadline: float) -> FindQuorumResponse:
-    router = node.router
-    response: FindQuorumResponse = await router.send(router.own, FindQuorumRequest(), deadline, to=node_id)
-    if response.error_code not in _ANSWERS and node_id in node.image.brokers and after(0) < deadline:
-        # A release without separate roles does not know the request, and closes the connection.
-        versions = await router.send(router.own, ApiVersionsRequest(), deadline, to=node_id, version=0)
-        if not versions.error_code:
-            return FindQuorumResponse(has_log=True)
-    return response
+    return await node.router.send(node.router.own, FindQuorumRequest(), deadline, to=node_id)
 
 
 def _detours(node: Node, node_id: int, deadline: float) -> Iterator[Awaitable[FindQuorumResponse]]:

@@ -1,8 +1,8 @@
 """Handles the requests of brokers to the active controller (registration, heartbeats, ...), and UnregisterBroker.
 
-Brokers send them to the controller listener, or in an earlier release to the inter-broker listener. Cordoned log
-directories (BrokerHeartbeat 2) are not implemented. The previous broker epoch is ignored: instead, a broker lists the
-logs that may have lost records in `shortened_topics` and `shortened_partitions`, tagged fields of Odradek.
+Brokers send them to the controller listener. Cordoned log directories (BrokerHeartbeat 2) are not implemented. The
+previous broker epoch is ignored: instead, a broker lists the logs that may have lost records in `shortened_topics` and
+`shortened_partitions`, tagged fields of Odradek.
 """
 
 from __future__ import annotations
@@ -175,7 +175,7 @@ def _registration(request: BrokerRegistrationRequest) -> Registration:
         feature.name: (feature.min_supported_version, feature.max_supported_version)
         for feature in request.features
     }
-    partitions = chain(request.shortened_partitions, repeat(-1))  # an earlier release names only topics
+    partitions = chain(request.shortened_partitions, repeat(-1))  # -1 stands for all of a topic
     shortened = frozenset(zip(request.shortened_topics, partitions, strict=False))
     return Registration(broker, request.cluster_id, features, shortened)
 

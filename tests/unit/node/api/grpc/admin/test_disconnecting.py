@@ -18,7 +18,6 @@ from odradek.client import AccessDeniedError, Admin, Consumer, Producer, Securit
 from odradek.common.addresses import split_address
 from odradek.node.api.grpc.admin import disconnecting
 from odradek.node.api.kafka import login
-from odradek.node.api.kafka.handlers import voters
 from odradek.node.quorum import controller_connections
 from odradek.node.security.authorization.access import STANDARD_AUTHORIZER
 from odradek.proto.kafka.errors import ErrorCode
@@ -198,9 +197,6 @@ async def test_it_needs_its_permission_and_names_the_nodes_that_may_keep_connect
         return False
 
     async with admin_at(cluster, 1) as admin, AsyncExitStack() as stack:
-        with monkeypatch.context() as patch:
-            patch.setattr(voters, "VERSION", "0.4.0")
-            assert all("before 0.5.0" in node.problem for node in await admin.disconnect_user("alice"))
         await cluster.stop(2)
         client = await logged_in(stack, cluster.servers[1].addresses[0], "alice")
         monkeypatch.setattr(cluster.nodes[1].router, "catch_up", never_current)

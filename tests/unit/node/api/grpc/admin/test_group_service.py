@@ -217,7 +217,6 @@ async def test_pages_of_all_nodes_are_merged(client, listed):
     [
         ({"groups": "de", "shards": [1, 2]}, "abcde", []),  # a shard moved, and answered twice
         ({"groups": "", "shards": []}, "abcd", ["1 of 3 coordinators are being elected"]),
-        ({"groups": "e", "shards": None}, "abcde", []),  # an earlier release
         (
             {"groups": "e", "shards": [], "error": 14},
             "abcde",
@@ -231,20 +230,3 @@ async def test_a_list_says_which_coordinators_it_lacks(client, listed, of_node_2
     answer = await client.ask("ListGroups")
     assert "".join(one.group_id for one in answer.groups) == groups
     assert [one.message for one in answer.errors] == errors and not answer.coordinators
-
-
-@pytest.mark.ci
-async def test_a_node_of_an_earlier_release_gets_only_the_part_of_the_node_it_asks(
-    cluster, client, monkeypatch
-):
-    await join_classic(client.node, "part")
-    await cluster.everywhere(lambda node: set(node.coordinators.leaders()) == {1, 2, 3})
-    assert ("part",) not in fields(
-        (await client.ask("ListGroups", states=["GROUP_STATE_EMPTY"])).groups, "group_id"
-    )
-    for node_id, one in cluster.clients.items():
-        monkeypatch.setattr(one.carrier, "metadata", (("odradek-forwarded", "9"),))
-        answer = await one.ask("ListGroups", states=["GROUP_STATE_STABLE"])
-        assert answer.coordinators == [one.node.coordinators.leaders().index(node_id)]
-        is_listed = ("part", "consumer", "range") in fields(answer.groups, "group_id protocol_type assignor")
-        assert is_listed == (one.node.coordinators.leader_of("part") == node_id)

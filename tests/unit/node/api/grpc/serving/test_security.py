@@ -65,7 +65,7 @@ async def test_every_method_but_the_health_check_needs_a_login(ca):
     ]
     async with Broker(settings=secured(ca)) as broker, channel_to(broker, ca) as channel:
         for path in paths:
-            said = await outcome(channel.unary_unary(path)(b"", metadata=[("odradek-forwarded", "1")]))
+            said = await outcome(channel.unary_unary(path)(b""))
             assert said.startswith("UNAUTHENTICATED SASL_AUTHENTICATION_FAILED"), path
         status = await health_pb2_grpc.HealthStub(channel).Check(health_pb2.HealthCheckRequest())
         assert status.status == status.SERVING
@@ -87,9 +87,7 @@ async def test_the_login_of_each_call_is_its_principal(ca):
             (f"Bearer {token('alice')}", "PERMISSION_DENIED"),
             ("Bearer nonsense", "UNAUTHENTICATED"),
         ]:
-            assert (await publish(channel, ("authorization", header), ("odradek-forwarded", "1"))).startswith(
-                said
-            )
+            assert (await publish(channel, ("authorization", header))).startswith(said)
         assert len(await broker.records("t")) == 2
 
 
