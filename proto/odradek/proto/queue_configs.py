@@ -1,4 +1,6 @@
-"""The group configs that make a share group a queue. Nodes act on them, and a restore reads them in a backup."""
+"""Names the group configs that make a share group a queue. Nodes act on them, and a restore reads them in a backup.
+
+`queue_options` defines them."""
 
 from __future__ import annotations
 
@@ -19,7 +21,13 @@ REDRIVE_SUFFIX: Final = ".redrive"
 DEAD_LETTER_DEFAULTS: Final = {"cleanup.policy": "delete", "retention.bytes": "-1", "retention.ms": "-1"}
 """The topic configs that a dead-letter topic has instead of the cluster's defaults, which are for logs."""
 DELETING: Final = "odradek.share.deleting"
-QUEUE_MARK: Final = {"odradek.share.backoff.ms": "0"}
+COPIES_RECORDS: Final = "errors.deadletterqueue.copy.record.enable"
+ISOLATION_LEVEL: Final = "share.isolation.level"
+LOCK: Final = "share.record.lock.duration.ms"
+MAX_DELIVERIES: Final = "odradek.share.max.deliveries"
+BACKOFF: Final = "odradek.share.backoff.ms"
+BACKOFF_MAX: Final = "odradek.share.backoff.max.ms"
+QUEUE_MARK: Final = {BACKOFF: "0"}
 """Makes a share group a queue. It spells out a default, since a controller of 0.3.0 would refuse a new name."""
 BINDINGS: Final = "odradek.share.bindings"
 MAX_MESSAGES: Final = "odradek.share.max.messages"
@@ -29,7 +37,7 @@ QUEUE_FULL: Final = "the queue '{}' is full"
 """Begins the message with which a queue at its length limit refuses a batch. The Python client looks for it."""
 ORDERED: Final = "odradek.share.ordered"
 RULES: Final = (ORDERED, MAX_MESSAGES, MAX_BYTES, LIMITED_TOPICS)
-"""The configs that release 0.4.0 does not know."""
+"""The configs of a queue's order and length limit. A queue without such a rule does not store them."""
 
 
 def is_queue(own: Mapping[str, str]) -> bool:
@@ -38,9 +46,7 @@ def is_queue(own: Mapping[str, str]) -> bool:
     CreateQueue sets a backoff. That of 0.3.0 did not, and its queues are known by the configs that it always set."""
     if any(name.startswith("odradek.") and name != DELETING for name in own):
         return True
-    return "share.isolation.level" in own and (
-        "errors.deadletterqueue.copy.record.enable" in own or own.get(DEAD_LETTER_TOPIC) == ""
-    )
+    return ISOLATION_LEVEL in own and (COPIES_RECORDS in own or own.get(DEAD_LETTER_TOPIC) == "")
 
 
 def keeps_dead_letters(topic: str, own: Mapping[str, str]) -> bool:

@@ -7,58 +7,37 @@ as there. So have those that only choose how it stores a queue, such as `x-queue
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
 from odradek.node.amqp.errors import AmqpError, ReplyCode, precondition_failed
-from odradek.node.queues.options import Overflow, queue_options
+from odradek.node.queues.options import queue_options
 from odradek.proto.amqp.names import CONSISTENT_HASH_TYPE, DELAYED_TYPE
 from odradek.proto.amqp.rules import is_consistent_hash
 from odradek.proto.amqp.tables import Table, read_table, value_of, write_table
+from odradek.proto.queue_options import QUEUE_OPTIONS, AllowedValues
 
 ARGUMENTS_BYTES_MAX: Final = 4096
-TIME_MS_MAX: Final = 315_360_000_000
-"""Ten years, as in RabbitMQ."""
 EXCHANGE_TYPES: Final = ("direct", "fanout", "topic", "headers")
 """Those of which each virtual host has a predeclared exchange."""
 _ROUTING_TYPES: Final = (*EXCHANGE_TYPES, CONSISTENT_HASH_TYPE)
 _WEIGHT: Final = re.compile(r"\+?[0-9]{1,255}")
 
-_Allowed = range | Collection[str] | type[bool] | None
-"""The numbers or the texts that an argument may have. `bool` stands for a flag, and None for any name."""
-_OF_QUEUE: Final[dict[str, _Allowed]] = {
-    "x-message-ttl": range(TIME_MS_MAX + 1),
-    "x-expires": range(1, TIME_MS_MAX + 1),
-    "x-max-priority": range(256),
-    "x-delivery-limit": range(-(2**63), 2**63),
-    "x-dead-letter-exchange": None,
-    "x-dead-letter-routing-key": None,
-    "x-max-length": range(2**63),
-    "x-max-length-bytes": range(2**63),
-    "x-single-active-consumer": bool,
-    "x-odradek-topic": None,
-    "x-odradek-queue": None,
-}
-_LENGTH_LIMITS: Final = ("x-max-length", "x-max-length-bytes")
-"""These may also be `false`, for no limit."""
 _NAME_FIELD_BYTES_MAX: Final = 5 + 255
-_TIMEOUT: Final[dict[str, _Allowed]] = {"x-consumer-timeout": range(1, 2**63)}
-_OF_STORAGE: Final[dict[str, _Allowed]] = {
-    "x-queue-type": ("classic", "quorum"),
+
+_Rules = dict[str, AllowedValues]
+_OF_OPTIONS: Final = {one.argument.name: one.argument for one in QUEUE_OPTIONS if one.argument}
+_OF_QUEUE: Final[_Rules] = {
+    **{name: argument.allowed for name, argument in _OF_OPTIONS.items()},
     "x-queue-mode": ("default", "lazy"),
-    "x-overflow": tuple(one.value for one in Overflow),
-    "x-dead-letter-strategy": ("at-most-once", "at-least-once"),
-    **_TIMEOUT,
 }
+_MAY_BE_FALSE: Final = frozenset(name for name, argument in _OF_OPTIONS.items() if argument.may_be_false)
+_TIMEOUT: Final[_Rules] = {"x-consumer-timeout": _OF_QUEUE["x-consumer-timeout"]}
 _COMPARED: Final = (
-    *_OF_QUEUE,
-    "x-overflow",
-    "x-dead-letter-strategy",
-    "x-queue-type",
+    *(name for name, argument in _OF_OPTIONS.items() if argument.is_compared),
     "x-queue-mode",
     "x-queue-version",
-    "x-queue-leader-locator",
     "x-queue-master-locator",
     "x-quorum-initial-group-size",
     "x-max-in-memory-length",
@@ -72,13 +51,13 @@ _NOT_FOR_QUEUES: Final = (
     "x-delayed-retry-min",
     "x-delayed-retry-max",
 )
-_OF_EXCHANGE: Final[dict[str, _Allowed]] = {"alternate-exchange": None, "x-delayed-type": _ROUTING_TYPES}
-_OF_HASH: Final[dict[str, _Allowed]] = {
-    "hash-header": None,
+_OF_EXCHANGE: Final[_Rules] = {"alternate-exchange": str, "x-delayed-type": _ROUTING_TYPES}
+_OF_HASH: Final[_Rules] = {
+    "hash-header": str,
     "hash-property": ("correlation_id", "message_id", "timestamp"),
 }
-_OF_BINDING: Final[dict[str, _Allowed]] = {"x-match": ("all", "any", "all-with-x", "any-with-x")}
-_PRIORITY: Final[dict[str, _Allowed]] = {"x-priority": range(-(2**63), 2**63)}
+_OF_BINDING: Final[_Rules] = {"x-match": ("all", "any", "all-with-x", "any-with-x")}
+_PRIORITY: Final[_Rules] = {"x-priority": range(-(2**63), 2**63)}
 _NOT_FOR_CONSUMERS: Final = ("x-stream-offset", "x-credit")
 
 
@@ -125,7 +104,7 @@ def of_queue(table: Table, what: str) -> bytes:
         is_asked = (value := value_of(field)) is not None and value is not False
         if is_asked and (name in _NOT_FOR_QUEUES or (name.startswith("x-odradek") and name not in _OF_QUEUE)):
             raise _not_served(name, what)
-    options = queue_options(stored := _checked(table, _OF_QUEUE | _OF_STORAGE, what))
+    options = queue_options(stored := _checked(table, _OF_QUEUE, what))
     if options.dead_letter_routing_key is not None and options.dead_letter_exchange is None:
         raise _invalid("x-dead-letter-routing-key", what, "it needs x-dead-letter-exchange")
     return stored
@@ -176,7 +155,7 @@ def compared_of_queue(arguments: bytes) -> Mapping[str, Any]:
             value = value or "classic"  # a classic queue is stored with or without its type
         elif _OF_QUEUE.get(name) is bool:
             value = value is True
-        elif value is False and name in _LENGTH_LIMITS:
+        elif value is False and name in _MAY_BE_FALSE:
             value = None
         compared[name] = value
     return compared
@@ -194,7 +173,7 @@ def check_equivalent(asked: Mapping[str, Any], current: Mapping[str, Any], what:
             raise precondition_failed(f"inequivalent arg '{name}' for {what}: {difference}")
 
 
-def _checked(table: Table, rules: Mapping[str, _Allowed], what: str) -> bytes:
+def _checked(table: Table, rules: _Rules, what: str) -> bytes:
     for name, allowed in rules.items():
         if expected := _unmet_expectation(name, table.get(name), allowed):
             raise _invalid(name, what, f"expected {expected}")
@@ -203,19 +182,19 @@ def _checked(table: Table, rules: Mapping[str, _Allowed], what: str) -> bytes:
     return stored
 
 
-def _unmet_expectation(name: str, field: bytes | None, allowed: _Allowed) -> str | None:
+def _unmet_expectation(name: str, field: bytes | None, allowed: AllowedValues) -> str | None:
     """Say what an argument should be, or return None if it is valid or missing."""
     value = value_of(field)
-    if field is None or value is None or (value is False and name in _LENGTH_LIMITS):
+    if field is None or value is None or (value is False and name in _MAY_BE_FALSE):
         return None
     if isinstance(allowed, range):
         is_valid = type(value) is int and value in allowed
         return None if is_valid else f"a whole number from {allowed[0]} to {allowed[-1]}"
-    if isinstance(allowed, type):
-        return None if type(value) is allowed else f"true or false, not {_shown(value)}"
-    if allowed is None:
+    if allowed is str:
         is_valid = type(value) is str and len(field) <= _NAME_FIELD_BYTES_MAX
         return None if is_valid else "a text of at most 255 bytes"
+    if isinstance(allowed, type):
+        return None if isinstance(value, allowed) else f"true or false, not {_shown(value)}"
     is_valid = type(value) is str and value in allowed
     return None if is_valid else f"one of {', '.join(allowed)}, not {_shown(value)}"
 

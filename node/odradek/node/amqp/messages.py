@@ -14,7 +14,6 @@ from functools import lru_cache
 from itertools import count
 from typing import Final, NamedTuple
 
-from odradek.node.amqp.arguments import TIME_MS_MAX
 from odradek.node.amqp.errors import precondition_failed
 from odradek.node.queues.limits.rule import declared_limit
 from odradek.node.queues.options import DeclaredOptions
@@ -31,6 +30,7 @@ from odradek.proto.amqp.properties import (
 from odradek.proto.amqp.tables import MalformedError, Table, field_of, value_of, write_table
 from odradek.proto.kafka.record_batch import Entry, Header, Record
 from odradek.proto.queue_headers import LANES_PER_PRIORITY, MAX_PRIORITY, lane_of, valid_queue_headers
+from odradek.proto.queue_options import TIME_MS_MAX
 from odradek.storage.log_config import LogConfig
 
 PUBLISHER_HEADER: Final = "amqp.publisher"

@@ -26,20 +26,11 @@ from odradek.proto.kafka.config_types import (
     InvalidValueError,
     split_list,
 )
-from odradek.proto.queue_configs import (
-    BINDINGS,
-    DEAD_LETTER_TOPIC,
-    DELETING,
-    LIMITED_TOPICS,
-    MAX_BYTES,
-    MAX_MESSAGES,
-    ORDERED,
-    is_queue,
-)
+from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_TOPIC, DELETING, LOCK, is_queue
+from odradek.proto.queue_options import QUEUE_OPTIONS
 from odradek.proto.routes import parse_bindings
 
 ASSIGNOR_NAME: Final = "streams.assignor.name"
-_LOCK: Final = "share.record.lock.duration.ms"
 _QUEUE_LOCK_MS_MAX: Final = 12 * 3_600_000
 """Replaces the broker's upper bound for a queue, because some Kafka clients cannot renew a lock."""
 _TAGS: Final = "streams.rack.aware.assignment.tags"
@@ -61,61 +52,10 @@ _ROWS: Final[tuple[tuple[str, str, str | EllipsisType | None, str, str], ...]] =
              f"Time without a heartbeat after which a member is removed from a {kind} group."),
         )
     ),
-    ("errors.deadletterqueue.copy.record.enable", "BOOLEAN", "false", "",
-     "Whether a dead letter contains a copy of the failed record. If false, the dead letter has no key or value, and"
-     " its headers give the topic, partition and offset of the failed record."),
-    (DEAD_LETTER_TOPIC, "STRING", "", "",
-     "Topic that receives the records that a consumer rejected, or that failed on every allowed delivery. By default,"
-     " its name must begin"
-     " with `dlq.`. The topic needs errors.deadletterqueue.group.enable=true."),
-    ("odradek.share.backoff.max.ms", "INT", "900000", ">=0",
-     "Maximum delay before a failed record is redelivered."),
-    ("odradek.share.backoff.ms", "INT", "0", ">=0",
-     "Delay before a failed record is redelivered for the first time. The delay doubles with each further attempt."
-     " `odradek queue create` and CreateQueue set it to 1000 for a new queue."),
-    (BINDINGS, "LIST", "", "",
-     "Filters that select records by their route, a label that the producer sets. Write each filter as"
-     " `topic:pattern`. If a topic has filters, the group receives only the records whose route matches one of the"
-     " patterns. From a topic without filters, the group receives every record. In a pattern such as `order.*`, `*`"
-     " matches one word and `#` matches any number of words. A change fails if a waiting record would no longer"
-     " match."),
+    *(option.config for option in QUEUE_OPTIONS if option.config),
     (DELETING, "BOOLEAN", "false", "",
      "Do not set this yourself. Odradek uses it to mark a queue that is being deleted, so that a new queue with the"
      " same name does not inherit the old queue's settings."),
-    (LIMITED_TOPICS, "LIST", "", "",
-     "Topics that refuse messages while the queue is full. Setting a limit fills in the topics that the queue reads."
-     " You need the Read and AlterConfigs permissions on each."),
-    (MAX_BYTES, "LONG", "0", ">=0",
-     "Size of the values of the ready messages at which the queue is full, as for odradek.share.max.messages. With 0,"
-     " there is no limit."),
-    ("odradek.share.max.deliveries", "INT", "0", "0..32767",
-     "Maximum number of times that a record is delivered. With 0, share.delivery.count.limit applies instead. Use"
-     " this setting for a limit outside the range that share.delivery.count.limit allows."),
-    (MAX_MESSAGES, "LONG", "0", ">=0",
-     "Number of ready messages at which the queue is full, and its topics refuse further messages for it. Each"
-     " partition gets an equal part of the limit. With 0, there is no limit."),
-    ("odradek.share.max.open.records", "INT", "20000", "100..100000",
-     "Maximum number of records per partition that are in progress or waiting for a retry. At the limit, delivery of"
-     " new records pauses. Records that wait behind their key in an ordered queue do not count."),
-    (ORDERED, "BOOLEAN", "false", "",
-     "Whether the records with one key are delivered one after the other, each when the one before it is finished."
-     " Records with different keys are still delivered in parallel. The order holds within a partition."),
-    ("share.auto.offset.reset", "STRING", "latest", "",
-     "Where a new share group starts reading: at the oldest record (`earliest`), after the newest record (`latest`),"
-     " or at a time in the past such as `by_duration:PT1H` (one hour ago)."),
-    ("share.delivery.count.limit", "INT", ..., ">=2",
-     "Maximum number of times that a record is delivered. After the last failed attempt, the record goes to the"
-     " group's dead-letter topic. A group without a dead-letter topic skips the record."),
-    ("share.isolation.level", "STRING", "read_uncommitted", "read_committed|read_uncommitted",
-     "With read_committed, the group receives no records from transactions that are unfinished or were aborted"
-     " (cancelled). With `read_uncommitted`, the group receives those records too."),
-    ("share.partition.max.record.locks", "INT", ..., ">=100",
-     "Maximum number of records per partition that the group's consumers can have in progress at once."),
-    (_LOCK, "INT", ..., ">=1000",
-     "How long a consumer has to acknowledge a record, or renew its lock, before the record is redelivered. For a"
-     " queue, you can set up to 12 hours, regardless of group.share.max.record.lock.duration.ms."),
-    ("share.renew.acknowledge.enable", "BOOLEAN", "true", "",
-     "Whether a consumer may renew its lock on a record to get more processing time."),
     ("streams.acceptable.recovery.lag", "LONG", ..., ">=0",
      "Number of records by which a backup copy of a task's state may be behind and still count as up to date. The"
      " node only passes this number on to the application, and ignores it when assigning tasks."),
@@ -209,7 +149,7 @@ class CoordinatorSettings:
                 value = group.definition.parse(own[name])
         if type(value) is int:
             lower, upper = self._bound(group.lower_bound_setting), self._bound(group.upper_bound_setting)
-            upper = _QUEUE_LOCK_MS_MAX if name == _LOCK and is_queue(own) else upper
+            upper = _QUEUE_LOCK_MS_MAX if name == LOCK and is_queue(own) else upper
             value = value if lower is None else max(value, lower)
             value = value if upper is None else min(value, upper)
         return value
@@ -250,7 +190,7 @@ class CoordinatorSettings:
         lower, upper = self._bound(group.lower_bound_setting), self._bound(group.upper_bound_setting)
         if lower is not None and value < lower:
             raise ConfigError(f"{name}={value} is below {group.lower_bound_setting}, which is {lower}")
-        if name == _LOCK and is_of_queue:
+        if name == LOCK and is_of_queue:
             if value > _QUEUE_LOCK_MS_MAX:
                 raise ConfigError(f"{name}={value} is above 12 hours, the longest lock of a queue")
         elif upper is not None and value > upper:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
-from typing import Final
+from typing import Any, Final
 
 from odradek.node.amqp.json_forms import FormError, flag_of, text_of
 from odradek.node.calls.call import CallError
@@ -32,13 +32,14 @@ from odradek.node.queues.catalog import bindings, creation, lookup
 from odradek.node.queues.catalog.spec import QueueSpec, StartEdge
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.queue_configs import RULES, RuleConfigs, rule_configs
+from odradek.proto.queue_configs import BACKOFF, BACKOFF_MAX, DEAD_LETTER_TOPIC, ORDERED, RULES
+from odradek.proto.queue_options import QUEUE_OPTIONS
 
 _TOPIC_FIELDS: Final = frozenset({"name", "partitions", "replicas", "assign", "config"})
 QUEUE_FIELDS: Final = frozenset(
     {"name", "topic", "bind", "from_start", "from_end", "partitions", "replicas", "config", "topic_config"}
-    | {"max_deliveries", "backoff", "backoff_max", "lock", "dead_letter_topic", "no_dead_letters"}
-    | {"ordered", "max_length", "max_bytes"}
+    | {"dead_letter_topic", "no_dead_letters", "ordered"}
+    | {option.flag.name for option in QUEUE_OPTIONS if option.flag}
 )
 _METHOD: Final = "ImportDefinitions"
 
@@ -135,13 +136,12 @@ class NativeChecker:
 
     def _differing_settings(self, spec: QueueSpec) -> list[str]:
         own = self._scope.node.image.config(ResourceType.GROUP, spec.name)
-        rules = _rules_of(spec)
-        asked = {**creation.configs_of_fields(spec), **rules.turned_on, **spec.configs}
-        return _differing(asked, own) + [name for name in rules.turned_off if name in own]
+        asked = {**spec.configs_of_options, **spec.configs}
+        return _differing(asked, own) + [name for name in spec.removed_configs if name in own]
 
     async def _validate_queue(self, spec: QueueSpec) -> None:
         # A controller of an earlier release would call these settings invalid.
-        if _rules_of(spec).turned_on or spec.configs.keys() & RULES:
+        if {*spec.configs_of_options, *spec.configs}.intersection(RULES):
             await self._levels.check(RULES_LEVEL)
         planned = await creation.create_queue(self._scope.new_call(), spec, validate_only=True)
         self.queue_topics.setdefault(spec.name, []).append(planned.topic)
@@ -153,10 +153,6 @@ class NativeChecker:
     def _require(self, operation: Operation, resource: Resource, name: str) -> None:
         if denial := self._scope.node.access.refusal(self._scope.context, _METHOD, operation, resource, name):
             raise CallError(*denial)
-
-
-def _rules_of(spec: QueueSpec) -> RuleConfigs:
-    return rule_configs(ordered=spec.ordered, max_length=spec.max_length, max_bytes=spec.max_bytes)
 
 
 def _differing(asked: Mapping[str, str], own: Mapping[str, str]) -> list[str]:
@@ -182,34 +178,36 @@ def _queue_spec(entry: FileEntry) -> QueueSpec:
     native_fields.check_not_both(fields, "dead_letter_topic", "no_dead_letters")
     if not text_of(fields, "name"):
         raise FormError("'name' is empty")
-    spec = QueueSpec(
+    return QueueSpec(
         name=text_of(fields, "name"),
         topic=text_of(fields, "topic", ""),
         partition_count=native_fields.count_of(fields, "partitions"),
         replication_factor=native_fields.count_of(fields, "replicas"),
         bindings=native_fields.texts_of(fields, "bind"),
-        max_deliveries=native_fields.count_of(fields, "max_deliveries"),
-        backoff_ms=native_fields.duration_ms_of(fields, "backoff"),
-        backoff_max_ms=native_fields.duration_ms_of(fields, "backoff_max"),
-        lock_duration_ms=native_fields.duration_ms_of(fields, "lock"),
-        dead_letter_topic=_dead_letter_topic(entry),
+        options=_queue_options(entry),
         start=_start_edge(entry),
         start_offsets={},
         configs=native_fields.configs_of(fields, "config"),
         topic_configs=native_fields.configs_of(fields, "topic_config"),
-        ordered=None if fields.get("ordered") is None else flag_of(fields, "ordered", False),
-        max_length=native_fields.limit_of(fields, "max_length", has_unit=False),
-        max_bytes=native_fields.limit_of(fields, "max_bytes", has_unit=True),
     )
-    if spec.backoff_max_ms is not None and (spec.backoff_ms or 0) > spec.backoff_max_ms:
+
+
+def _queue_options(entry: FileEntry) -> dict[str, Any]:
+    """Return the options that an entry has as fields, by the name of their config."""
+    fields = entry.fields
+    options: dict[str, Any] = {}
+    for option in QUEUE_OPTIONS:
+        if option.config and (flag := option.flag) and fields.get(flag.name) is not None:
+            options[option.config.name] = native_fields.parsed_of(fields, flag.name, flag.parse)
+    if BACKOFF_MAX in options and options.get(BACKOFF, 0) > options[BACKOFF_MAX]:
         raise FormError("'backoff' is longer than 'backoff_max'")
-    return spec
-
-
-def _dead_letter_topic(entry: FileEntry) -> str | None:
-    if flag_of(entry.fields, "no_dead_letters", False):
-        return ""
-    return text_of(entry.fields, "dead_letter_topic", "") or None
+    if flag_of(fields, "no_dead_letters", False):
+        options[DEAD_LETTER_TOPIC] = ""
+    elif dead_letter_topic := text_of(fields, "dead_letter_topic", ""):
+        options[DEAD_LETTER_TOPIC] = dead_letter_topic
+    if fields.get("ordered") is not None:
+        options[ORDERED] = flag_of(fields, "ordered", False)
+    return options
 
 
 def _start_edge(entry: FileEntry) -> StartEdge | None:

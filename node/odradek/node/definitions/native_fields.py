@@ -5,20 +5,17 @@ All functions raise FormError, and return None or an empty value for a field tha
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, Final
 
 from odradek.common.setting_rules import without_unit
-from odradek.common.units import parse_duration_with_unit_ms, parse_size_bytes
 from odradek.node.amqp.json_forms import FormError, JsonObject, checked_name, described
 from odradek.node.definitions.plan import closest
 
 _INT32_MAX: Final = 2**31 - 1
-_INT64_MAX: Final = 2**63 - 1
 _LIST_LENGTH_MAX: Final = 10_000
 _QUANTITY_LENGTH_MAX: Final = 40
 _CONFIG_LENGTH_MAX: Final = 32_767
-_NO_LIMIT: Final = "none"
 _SUGGESTION_CUTOFF: Final = 0.55
 """Low enough to lead from `replication_factor` to `replicas`."""
 
@@ -45,31 +42,13 @@ def count_of(fields: JsonObject, field: str) -> int | None:
     return int(text)
 
 
-def duration_ms_of(fields: JsonObject, field: str) -> int | None:
+def parsed_of(fields: JsonObject, field: str, parse: Callable[[str], int]) -> int | None:
     if (text := _quantity_of(fields, field)) is None:
         return None
     try:
-        duration_ms = parse_duration_with_unit_ms(text)
+        return parse(text)
     except ValueError as error:
         raise FormError(f"'{field}': {error}") from None
-    if duration_ms > _INT32_MAX:
-        raise FormError(f"'{field}' may be 24d at most")
-    return duration_ms
-
-
-def limit_of(fields: JsonObject, field: str, *, has_unit: bool) -> int | None:
-    """Returns 0 for no limit."""
-    if (text := _quantity_of(fields, field)) is None:
-        return None
-    if text.lower() == _NO_LIMIT:
-        return 0
-    try:
-        limit = parse_size_bytes(text) if has_unit else int(text)
-    except ValueError as error:
-        raise FormError(f"'{field}': {error}" if has_unit else f"'{field}' must be a whole number") from None
-    if not 1 <= limit <= _INT64_MAX:
-        raise FormError(f"'{field}' must be at least 1, or {_NO_LIMIT} for no limit")
-    return limit
 
 
 def _quantity_of(fields: JsonObject, field: str) -> str | None:

@@ -5,15 +5,15 @@ A value is stored in the form in which AWS reads it back, so that equal values c
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from typing import Final
 
 from odradek.node.aws.errors import INVALID_ATTRIBUTE_NAME, INVALID_ATTRIBUTE_VALUE, AwsError
-from odradek.node.aws.messages.message import MESSAGE_BYTES_MAX
 from odradek.node.aws.sqs.access_policy import normal_policy
-from odradek.node.aws.sqs.attributes import DEFAULT_KEY_REUSE_S
+from odradek.node.aws.sqs.attributes import DEFAULT_KEY_REUSE_S, OPTION_ATTRIBUTES
 from odradek.node.aws.sqs.redrive_policies import normal_allow_policy, normal_redrive_policy
+from odradek.proto.queue_options import SqsQueueAttribute
 
 _DIGITS_MAX: Final = 10
 _KEY_ID_LENGTH_MAX: Final = 2048
@@ -23,16 +23,16 @@ _Rule = Callable[[str], str | None]
 """Returns the value to store, or None for an invalid one."""
 
 
-def _integer(least: int, most: int, text: str) -> str | None:
+def _integer(allowed: range, text: str) -> str | None:
     is_number = text.isascii() and text.isdigit() and len(text) <= _DIGITS_MAX
-    return str(int(text)) if is_number and least <= int(text) <= most else None
+    return str(int(text)) if is_number and int(text) in allowed else None
 
 
 def _boolean(text: str) -> str | None:
     return _one_of(("true", "false"), text.lower())
 
 
-def _one_of(allowed: tuple[str, ...], text: str) -> str | None:
+def _one_of(allowed: Collection[str], text: str) -> str | None:
     return text if text in allowed else None
 
 
@@ -40,23 +40,25 @@ def _key_id(text: str) -> str | None:
     return text if len(text) <= _KEY_ID_LENGTH_MAX and text.isprintable() else None
 
 
+def _rule_of(attribute: SqsQueueAttribute) -> _Rule:
+    allowed = attribute.allowed
+    if isinstance(allowed, range):
+        return partial(_integer, allowed)
+    return _boolean if isinstance(allowed, type) else partial(_one_of, allowed)
+
+
 _RULES: Final[Mapping[str, _Rule]] = {
-    "DelaySeconds": partial(_integer, 0, 900),
-    "KmsDataKeyReusePeriodSeconds": partial(_integer, 60, 86_400),
+    **{one.name: _rule_of(one) for one in OPTION_ATTRIBUTES if not one.is_only_for_fifo},
+    "KmsDataKeyReusePeriodSeconds": partial(_integer, range(60, 86_400 + 1)),
     "KmsMasterKeyId": _key_id,
-    "MaximumMessageSize": partial(_integer, 1024, MESSAGE_BYTES_MAX),
-    "MessageRetentionPeriod": partial(_integer, 60, 14 * 86_400),
     "Policy": normal_policy,
-    "ReceiveMessageWaitTimeSeconds": partial(_integer, 0, 20),
     "RedriveAllowPolicy": normal_allow_policy,
     "RedrivePolicy": normal_redrive_policy,
     "SqsManagedSseEnabled": _boolean,
-    "VisibilityTimeout": partial(_integer, 0, 12 * 3600),
 }
 _FIFO_RULES: Final[Mapping[str, _Rule]] = {
     **_RULES,
-    "ContentBasedDeduplication": _boolean,
-    "DeduplicationScope": partial(_one_of, ("queue", "messageGroup")),
+    **{one.name: _rule_of(one) for one in OPTION_ATTRIBUTES if one.is_only_for_fifo},
     "FifoQueue": _boolean,
     "FifoThroughputLimit": partial(_one_of, ("perQueue", "perMessageGroupId")),
 }

@@ -5,24 +5,19 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from odradek.node.aws.messages.message import MESSAGE_BYTES_MAX
 from odradek.node.metadata.amqp_tables import DeclaredQueueRecord
 from odradek.node.metadata.sqs_queues import decode_pairs
-from odradek.node.queues.options import DEFAULT_RETENTION_S
 from odradek.proto.aws.names import is_fifo_name
+from odradek.proto.queue_options import QUEUE_OPTIONS
 
 DEFAULT_KEY_REUSE_S: Final = "300"
+OPTION_ATTRIBUTES: Final = [one.attribute for one in QUEUE_OPTIONS if one.attribute]
 _DEFAULTS: Final = {
-    "DelaySeconds": "0",
-    "MaximumMessageSize": str(MESSAGE_BYTES_MAX),
-    "MessageRetentionPeriod": str(DEFAULT_RETENTION_S),
-    "ReceiveMessageWaitTimeSeconds": "0",
+    **{one.name: one.default for one in OPTION_ATTRIBUTES if one.default and not one.is_only_for_fifo},
     "SqsManagedSseEnabled": "true",
-    "VisibilityTimeout": "30",
 }
 _FIFO_DEFAULTS: Final = _DEFAULTS | {
-    "ContentBasedDeduplication": "false",
-    "DeduplicationScope": "queue",
+    **{one.name: one.default for one in OPTION_ATTRIBUTES if one.default},
     "FifoQueue": "true",
     "FifoThroughputLimit": "perQueue",
 }

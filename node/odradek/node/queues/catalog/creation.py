@@ -7,7 +7,6 @@ comes last, in one entry with its offsets: a worker that finds the queue finds a
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from functools import partial
 from typing import Final, NamedTuple
 
@@ -30,23 +29,25 @@ from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.share import AlterShareGroupOffsetsRequest
 from odradek.proto.queue_configs import (
+    BACKOFF,
+    BACKOFF_MAX,
     BINDINGS,
+    COPIES_RECORDS,
     DEAD_LETTER_TOPIC,
+    ISOLATION_LEVEL,
     LIMITED_TOPICS,
+    MAX_BYTES,
+    MAX_DELIVERIES,
+    MAX_MESSAGES,
     ORDERED,
     QUEUE_MARK,
-    RuleConfigs,
+    RULES,
     has_limit,
     is_ordered,
-    rule_configs,
 )
 
-_BACKOFF: Final = "odradek.share.backoff.ms"
 _NEW_BACKOFF_MS: Final = 1_000
 """Without a pause, a short outage of what the workers call would use up the attempts of the whole backlog."""
-_BACKOFF_MAX: Final = "odradek.share.backoff.max.ms"
-_COPIES_RECORDS: Final = "errors.deadletterqueue.copy.record.enable"
-_ISOLATION_LEVEL: Final = "share.isolation.level"
 _invalid = partial(CallError, ErrorCode.INVALID_REQUEST)
 
 
@@ -137,19 +138,20 @@ async def _free_name(call: ClientCall, name: str, *, validate_only: bool) -> Non
 
 
 def _plan_configs(call: ClientCall, spec: QueueSpec, topic: str, *, is_new: bool) -> _GroupConfigs:
-    rules = _rules(spec)
-    named = _named_configs(call, spec, topic, rules.turned_on)
-    if both := sorted(named.keys() & rules.turned_off):
+    _check_limits(spec)
+    named = _named_configs(call, spec, topic)
+    removed = spec.removed_configs
+    if both := sorted(named.keys() & removed):
         raise _invalid(f"configs has {both[0]}, which another field of the request removes", field="configs")
     own = call.ports.image().config(ResourceType.GROUP, spec.name)
     defaults = {}
     if is_new:
         defaults[DEAD_LETTER_TOPIC] = default_dead_letter_topic(call.ports.config(), spec.name)
-        defaults[_ISOLATION_LEVEL] = "read_committed"
+        defaults[ISOLATION_LEVEL] = "read_committed"
     if call.ports.access.allows(call.context, Operation.ALTER_CONFIGS, Resource.GROUP, spec.name):
         defaults.update(QUEUE_MARK)
         if is_new:
-            defaults[_BACKOFF] = str(_default_backoff_ms(spec))
+            defaults[BACKOFF] = str(_default_backoff_ms(spec))
     configs = {**defaults, **own, **named}
     changes = {config: value for config, value in configs.items() if own.get(config) != value}
     if refusal := guards.config_change(call.ports.image(), (ResourceType.GROUP, spec.name), changes):
@@ -157,16 +159,15 @@ def _plan_configs(call: ClientCall, spec: QueueSpec, topic: str, *, is_new: bool
     if dead_letter_topic := configs.get(DEAD_LETTER_TOPIC, ""):
         topics.check_dead_letter_topic(call, dead_letter_topic, topic)
         if is_new or DEAD_LETTER_TOPIC in named:
-            defaults[_COPIES_RECORDS] = "true"
-    stays_ordered = is_ordered(configs) and ORDERED not in rules.turned_off
-    return _GroupConfigs(named, defaults, rules.turned_off, dead_letter_topic, stays_ordered)
+            defaults[COPIES_RECORDS] = "true"
+    stays_ordered = is_ordered(configs) and ORDERED not in removed
+    return _GroupConfigs(named, defaults, removed, dead_letter_topic, stays_ordered)
 
 
 def _default_backoff_ms(spec: QueueSpec) -> int:
     """Return the backoff of a new queue whose creator names none."""
-    if spec.backoff_max_ms is not None and 0 <= spec.backoff_max_ms < _NEW_BACKOFF_MS:
-        return spec.backoff_max_ms
-    return _NEW_BACKOFF_MS
+    longest_ms: int = spec.options.get(BACKOFF_MAX, _NEW_BACKOFF_MS)
+    return longest_ms if 0 <= longest_ms < _NEW_BACKOFF_MS else _NEW_BACKOFF_MS
 
 
 def _plan_limit(
@@ -187,31 +188,21 @@ def _plan_limit(
     return added
 
 
-def _rules(spec: QueueSpec) -> RuleConfigs:
-    for field, limit in (("max_length", spec.max_length), ("max_bytes", spec.max_bytes)):
-        if limit is not None and limit < 0:
+def _check_limits(spec: QueueSpec) -> None:
+    """Refuse a limit by the name of its field. The controller checks all other values, as configs."""
+    for field, config in (("max_length", MAX_MESSAGES), ("max_bytes", MAX_BYTES)):
+        if (limit := spec.options.get(config, 0)) < 0:
             raise _invalid(f"{field} {limit}: must be positive, or 0 for no limit", field=field)
-    return rule_configs(ordered=spec.ordered, max_length=spec.max_length, max_bytes=spec.max_bytes)
+    if (limit := spec.options.get(MAX_DELIVERIES, 1)) < 1:
+        raise _invalid(f"max_deliveries {limit}: must be at least 1", field="max_deliveries")
 
 
-def configs_of_fields(spec: QueueSpec) -> dict[str, str]:
-    """Return the group configs for retries and dead letters that the client has given as fields."""
-    fields = {
-        "odradek.share.max.deliveries": spec.max_deliveries,
-        _BACKOFF: spec.backoff_ms,
-        _BACKOFF_MAX: spec.backoff_max_ms,
-        "share.record.lock.duration.ms": spec.lock_duration_ms,
-        DEAD_LETTER_TOPIC: spec.dead_letter_topic,
-    }
-    return {config: str(value) for config, value in fields.items() if value is not None}
-
-
-def _named_configs(call: ClientCall, spec: QueueSpec, topic: str, rules: Mapping[str, str]) -> dict[str, str]:
+def _named_configs(call: ClientCall, spec: QueueSpec, topic: str) -> dict[str, str]:
     """Return the group configs that the client sets. Its `bindings` are only those of `topic`."""
-    if spec.max_deliveries is not None and spec.max_deliveries < 1:
-        raise _invalid(f"max_deliveries {spec.max_deliveries}: must be at least 1", field="max_deliveries")
-    named = configs_of_fields(spec)
-    named.update({config: value for config, value in rules.items() if spec.configs.get(config) != value})
+    named = spec.configs_of_options
+    for rule in RULES:
+        if rule in named and spec.configs.get(rule) == named[rule]:  # a client of 0.6.0 sends both
+            del named[rule]
     if patterns := bindings.patterns_in(spec.bindings):
         named[BINDINGS] = bindings.entries_of(topic, patterns)
     if twice := sorted(named.keys() & spec.configs.keys()):
@@ -222,8 +213,8 @@ def _named_configs(call: ClientCall, spec: QueueSpec, topic: str, rules: Mapping
     if patterns == lookup.patterns_of(settings).get(topic):
         del named[BINDINGS]
     named.update(spec.configs)
-    if spec.backoff_ms is not None and spec.backoff_ms > settings.backoff_max_ms:
-        named.setdefault(_BACKOFF_MAX, str(spec.backoff_ms))
+    if (backoff_ms := spec.options.get(BACKOFF, 0)) > settings.backoff_max_ms:
+        named.setdefault(BACKOFF_MAX, str(backoff_ms))
     return named
 
 

@@ -8,7 +8,7 @@ from odradek.node.metadata.amqp_tables import DeclaredQueueRecord
 from odradek.node.metadata.topic_names import AMQP_SEGMENT_BYTES
 from odradek.node.queues.options import options_of, queue_options
 from odradek.node.queues.state.settings import max_deliveries_of
-from odradek.proto.queue_configs import QUEUE_MARK
+from odradek.proto.queue_configs import ISOLATION_LEVEL, MAX_DELIVERIES, QUEUE_MARK
 
 BODY_BYTES_MAX: Final = 16 * 1024 * 1024
 TOPIC_CONFIGS: Final = {
@@ -23,7 +23,7 @@ TOPIC_CONFIGS: Final = {
 }
 _GROUP_CONFIGS: Final = QUEUE_MARK | {
     "share.auto.offset.reset": "earliest",
-    "share.isolation.level": "read_committed",
+    ISOLATION_LEVEL: "read_committed",
 }
 
 
@@ -33,5 +33,5 @@ def group_configs(queue: DeclaredQueueRecord) -> dict[str, str]:
     if not options_of(queue).kind.has_fixed_limits:
         configs["odradek.share.max.open.records"] = "100000"
     if max_deliveries := max_deliveries_of(queue_options(queue.arguments)):
-        configs["odradek.share.max.deliveries"] = str(max_deliveries)
+        configs[MAX_DELIVERIES] = str(max_deliveries)
     return configs

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from enum import Enum
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from odradek.proto.kafka.messages.between_nodes import ShareRecordState
+from odradek.proto.queue_configs import RULES
 
 WAITING_STATES: Final = (ShareRecordState.READY, ShareRecordState.DELAYED, ShareRecordState.BACKING_OFF)
 """The states of the messages that a purge removes, unless it names others."""
@@ -29,19 +30,26 @@ class QueueSpec(NamedTuple):
     partition_count: int | None
     replication_factor: int | None
     bindings: Sequence[str]
-    max_deliveries: int | None
-    backoff_ms: int | None
-    backoff_max_ms: int | None
-    lock_duration_ms: int | None
-    dead_letter_topic: str | None
+    options: Mapping[str, Any]
+    """The options that the client has given as fields, by the name of their config. 0 or False removes a rule."""
     start: StartEdge | None
     start_offsets: Mapping[int, int]
     configs: Mapping[str, str]
     topic_configs: Mapping[str, str]
-    ordered: bool | None
-    max_length: int | None
-    """0 removes the limit, as it does for `max_bytes`."""
-    max_bytes: int | None
+
+    @property
+    def configs_of_options(self) -> dict[str, str]:
+        """The group configs that `options` sets."""
+        return {
+            config: str(value).lower() if isinstance(value, bool) else str(value)
+            for config, value in self.options.items()
+            if config not in self.removed_configs
+        }
+
+    @property
+    def removed_configs(self) -> list[str]:
+        """The group configs of the rules that `options` turns off."""
+        return [config for config, value in self.options.items() if config in RULES and not value]
 
 
 class QueueCreation(NamedTuple):

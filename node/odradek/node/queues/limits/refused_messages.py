@@ -20,9 +20,10 @@ from odradek.node.queues.dead_letters.dead_messages import (
     IfFull,
 )
 from odradek.node.queues.leader.ports import SharePorts
-from odradek.node.queues.options import Overflow, options_of
+from odradek.node.queues.options import options_of
 from odradek.node.queues.state.queue import OVERFLOWED
 from odradek.proto.kafka.record_batch import Entry, Record
+from odradek.proto.queue_options import Overflow
 
 _DEAD_LETTERS_AT_ONCE_MAX: Final = 200
 

@@ -10,7 +10,8 @@ from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from odradek.node.metadata.image import MetadataImage
-from odradek.node.queues.options import DeclaredOptions, Overflow
+from odradek.node.queues.options import DeclaredOptions
+from odradek.proto.queue_options import Overflow
 
 NO_LIMIT: Final = 1 << 63
 UNCOUNTED: Final = -1

@@ -13,8 +13,8 @@ from odradek.node.queues.receiving.spec import VISIBILITY_MS_MAX, InFlightResult
 from odradek.node.queues.state.key_order import KeyLine, KeyOrder
 from odradek.node.queues.state.open_records import ACQUIRED, BACKING_OFF, READY, OpenRecords, Span
 from odradek.node.queues.state.queue import LogMoment, ShareQueue
-from odradek.node.queues.state.settings import COUNTED_DELIVERIES_MAX
 from odradek.proto.kafka.messages.receiving import FINISH, InFlightRecord
+from odradek.proto.queue_options import COUNTED_DELIVERIES_MAX
 
 RECEIVER: Final = "receive"
 """The member id of those locks."""

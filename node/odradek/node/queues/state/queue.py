@@ -51,12 +51,13 @@ from odradek.node.queues.state.open_records import (
 )
 from odradek.node.queues.state.poison import ISOLATED_AGAIN, ISOLATED_ATTEMPTS_MAX, risk_of
 from odradek.node.queues.state.progress import ShareProgress, cursors_of, store_skipped
-from odradek.node.queues.state.settings import COUNTED_DELIVERIES_MAX, ShareSettings
+from odradek.node.queues.state.settings import ShareSettings
 from odradek.proto.discards import DiscardReason
 from odradek.proto.kafka.codec import encode
 from odradek.proto.kafka.errors import ErrorCode
 from odradek.proto.kafka.messages.between_nodes import SharePartitionUpdate
 from odradek.proto.queue_headers import DEFAULT_LANE, LANES_PER_PRIORITY, MAX_TIME_MS
+from odradek.proto.queue_options import COUNTED_DELIVERIES_MAX
 from odradek.storage.log.retention import NEVER
 from odradek.storage.queue.index import QueueIndex
 from odradek.storage.queue.lanes import Cursor

@@ -15,11 +15,10 @@ from odradek.node.metadata.queue_kinds import NATIVE_KIND, QueueKind
 from odradek.node.queues.limits.rule import LengthLimit, declared_limit, native_limit
 from odradek.node.queues.options import DeclaredOptions, options_of, queue_options
 from odradek.node.queues.state.destinations import Destination, ToExchange, ToQueue, ToTopic
-from odradek.proto.queue_configs import LIMITED_TOPICS, MAX_BYTES, MAX_MESSAGES, ORDERED, is_queue
+from odradek.proto import queue_configs as names
+from odradek.proto.queue_options import COUNTED_DELIVERIES_MAX, QUEUE_OPTIONS
 from odradek.proto.routes import Bindings, parse_bindings
 
-COUNTED_DELIVERIES_MAX: Final = 32_767
-"""The highest delivery count that a response can name. Without a limit of deliveries, the count stays there."""
 _QUORUM_DELIVERY_LIMIT: Final = 20
 """RabbitMQ's default. Without a dead-letter exchange it would drop messages that nobody has acknowledged."""
 IN_FLIGHT_MAX: Final = 120_000
@@ -39,7 +38,7 @@ _Configs = tuple[tuple[str, str], ...]
 
 
 class ShareSettings(NamedTuple):
-    """The settings of one share group. `config/group_configs` describes them."""
+    """The settings of one share group. `proto/queue_options` describes them."""
 
     lock_ms: int
     max_deliveries: int
@@ -114,28 +113,21 @@ def _of_configs(config: NodeConfig, configs: _Configs, has_dead_letters: bool) -
 
     bindings: Mapping[str, Bindings] = {}
     with suppress(ValueError):  # the controller has validated them
-        bindings = parse_bindings(value("odradek.share.bindings") or ())
-    backoff_ms = value("odradek.share.backoff.ms")
-    backoff_max_ms = value("odradek.share.backoff.max.ms")
-    if "odradek.share.backoff.max.ms" not in own:
-        backoff_max_ms = max(backoff_max_ms, backoff_ms)
-    dead_letter_topic = value("errors.deadletterqueue.topic.name") if has_dead_letters else ""
+        bindings = parse_bindings(value(names.BINDINGS) or ())
+    backoff_max_ms = value(names.BACKOFF_MAX)
+    if names.BACKOFF_MAX not in own:
+        backoff_max_ms = max(backoff_max_ms, value(names.BACKOFF))
+    dead_letter_topic = value(names.DEAD_LETTER_TOPIC) if has_dead_letters else ""
+    limited_topics = value(names.LIMITED_TOPICS) or ()
     return ShareSettings(
-        lock_ms=value("share.record.lock.duration.ms"),
-        max_deliveries=value("odradek.share.max.deliveries") or value("share.delivery.count.limit"),
-        max_locks=value("share.partition.max.record.locks"),
-        max_open=value("odradek.share.max.open.records"),
-        backoff_ms=backoff_ms,
+        **{one.setting: value(one.config.name) for one in QUEUE_OPTIONS if one.setting and one.config},
+        max_deliveries=value(names.MAX_DELIVERIES) or value("share.delivery.count.limit"),
         backoff_max_ms=backoff_max_ms,
-        offset_reset=value("share.auto.offset.reset"),
-        reads_committed=value("share.isolation.level") == "read_committed",
-        may_renew=value("share.renew.acknowledge.enable"),
+        reads_committed=value(names.ISOLATION_LEVEL) == "read_committed",
         dead_letters=ToTopic(dead_letter_topic) if dead_letter_topic else None,
-        copies_records=value("errors.deadletterqueue.copy.record.enable"),
         bindings=bindings,
-        is_queue=is_queue(own),
-        is_ordered=value(ORDERED),
-        length_limit=native_limit(value(MAX_MESSAGES), value(MAX_BYTES), value(LIMITED_TOPICS) or ()),
+        is_queue=names.is_queue(own),
+        length_limit=native_limit(value(names.MAX_MESSAGES), value(names.MAX_BYTES), limited_topics),
     )
 
 
@@ -160,14 +152,14 @@ def _of_options(
     """Return the settings of a declared queue's group: those of its configs, with the queue's options on top.
 
     `declared_deliveries` is its limit of deliveries without a policy."""
-    settings = _of_configs(config, configs, has_dead_letters)
+    settings = _of_configs(config, configs, has_dead_letters)._replace(**dict(options.settings))
     kind = options.kind
 
     delivery_limit = max_deliveries_of(options)
     is_by_policy = delivery_limit != declared_deliveries
     if not (is_by_policy or kind.has_fixed_limits):  # the group's config has the declared limit
         broker = CoordinatorSettings(config, {})
-        delivery_limit = cast(int, broker.of_group(dict(configs), "odradek.share.max.deliveries"))
+        delivery_limit = cast(int, broker.of_group(dict(configs), names.MAX_DELIVERIES))
     max_deliveries = delivery_limit or COUNTED_DELIVERIES_MAX + 1
 
     if kind.has_fixed_limits:
@@ -195,7 +187,5 @@ def _of_options(
         delays_block_keys=options.is_ordered,
         # As in RabbitMQ, a classic queue and one with a delivery limit keep their order while a message is retried.
         passes_failing=options.is_quorum and max_deliveries >= COUNTED_DELIVERIES_MAX,
-        is_single_active=options.is_single_active,
-        retention_ms=options.retention_ms,
         max_receives=options.max_receives,
     )

@@ -4,11 +4,11 @@ from datetime import date
 
 import pytest
 
-from odradek.node.amqp.arguments import TIME_MS_MAX
 from odradek.node.amqp.errors import AmqpError
 from odradek.node.amqp.policies.keys import winning_arguments
 from odradek.node.amqp.policies.policy import Policy, check_policy
 from odradek.proto.amqp.tables import field_of, value_of
+from odradek.proto.queue_options import TIME_MS_MAX
 
 VALID = {"pattern": ".*", "definition": {"message-ttl": 5}}
 QUORUM = {"x-queue-type": "quorum"}
@@ -90,3 +90,20 @@ def test_which_of_policy_and_argument_wins(key, of_policy, of_argument, others, 
     declared = {name: field_of(value) for name, value in arguments.items()}
     merged = declared | winning_arguments({key: of_policy}, declared)
     assert value_of(merged.get(f"x-{key}")) == effective
+
+
+def test_the_arguments_of_a_policy_keep_the_order_in_which_queues_have_stored_them():
+    definition = {
+        "message-ttl": 1,
+        "expires": 1,
+        "dead-letter-exchange": "a",
+        "dead-letter-routing-key": "a",
+        "dead-letter-strategy": "at-most-once",
+        "max-length": 1,
+        "max-length-bytes": 1,
+        "overflow": "drop-head",
+        "delivery-limit": 1,
+        "consumer-timeout": 1,
+        "queue-leader-locator": "balanced",
+    }
+    assert list(winning_arguments(dict(sorted(definition.items())), {})) == [f"x-{key}" for key in definition]

@@ -6,7 +6,8 @@ import argparse
 import shlex
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli import exits
 from odradek.client.cli.arguments.setting_values import parse_settings
@@ -17,11 +18,12 @@ from odradek.client.cli.output.printing import complain, say, show
 from odradek.client.cli.output.rendering import Table
 from odradek.client.cli.parsing import CommandParser, Verbs, argument, completes
 from odradek.client.cli.running import each, report
-from odradek.client.text.quantities import format_duration_ms, parse_duration_with_unit_ms
+from odradek.client.text.quantities import format_duration_ms
 from odradek.client.text.wording import counted, printable
-from odradek.common.setting_rules import without_unit
 from odradek.proto.aws.names import QUEUE_PREFIX
-from odradek.proto.queue_configs import DECLARED_PREFIXES, MAX_BYTES
+from odradek.proto.queue_configs import DECLARED_PREFIXES
+from odradek.proto.queue_options import QUEUE_OPTIONS
+from odradek.proto.queue_quantities import count_up_to
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -31,8 +33,6 @@ if TYPE_CHECKING:
 _REDRIVE_MS_PER_LETTER: Final = 20
 _REDRIVE_MS_MAX: Final = 3_600_000
 _INT32_MAX: Final = 2**31 - 1
-_INT64_MAX: Final = 2**63 - 1
-_NO_LIMIT: Final = "none"
 _DESCRIBED_AT_ONCE: Final = 16
 _PEEKED_STATES: Final = {
     "in_progress": "that workers have received but not finished",
@@ -188,8 +188,7 @@ def _fill_create(verbs: Verbs) -> None:
         ("--from-end", "latest", "give a new queue only messages that are published from now on"),
     ):
         starts.add_argument(flag, dest="start", action="store_const", const=edge, help=text)
-    _add_retry_flags(create)
-    _add_rule_flags(create)
+    _add_option_flags(create)
     count = _up_to(_INT32_MAX)
     add(
         "-p",
@@ -220,29 +219,11 @@ def _fill_create(verbs: Verbs) -> None:
     add_yes(create)
 
 
-def _add_retry_flags(create: CommandParser) -> None:
-    add, duration = create.add_argument, argument(_duration_ms)
-    add(
-        "--max-deliveries",
-        type=_up_to(32767),
-        metavar="N",
-        help="give up on a message after N delivery attempts, making it a dead letter; default: 5",
-    )
-    add(
-        "--backoff", type=duration, metavar="DURATION",
-        help="the delay before the first retry, such as 30s, which doubles with each retry; default: 1s",
-    )  # fmt: skip
-    add(
-        "--backoff-max",
-        type=duration,
-        metavar="DURATION",
-        help="the longest delay between retries; default: 15m, or --backoff if that is longer",
-    )
-    add(
-        "--lock", type=duration, metavar="DURATION",
-        help="redeliver a message if its worker neither finishes it nor asks for more time within this period; up to"
-        " 12h; default: 30s",
-    )  # fmt: skip
+def _add_option_flags(create: CommandParser) -> None:
+    for option in QUEUE_OPTIONS:
+        if flag := option.flag:
+            name = f"--{flag.name.replace('_', '-')}"
+            create.add_argument(name, type=argument(flag.parse), metavar=flag.metavar, help=flag.help)
     letters = create.add_mutually_exclusive_group()
     completes(
         letters.add_argument(
@@ -253,9 +234,6 @@ def _add_retry_flags(create: CommandParser) -> None:
     letters.add_argument(
         "--no-dead-letters", action="store_true", help="discard dead messages instead of storing them"
     )
-
-
-def _add_rule_flags(create: CommandParser) -> None:
     create.add_argument(
         "--ordered",
         action="store_const",
@@ -264,19 +242,6 @@ def _add_rule_flags(create: CommandParser) -> None:
     )
     create.add_argument(
         "--unordered", dest="ordered", action="store_const", const=False, help="turn --ordered off again"
-    )
-    create.add_argument(
-        "--max-length",
-        type=argument(_length_limit),
-        metavar="N",
-        help=f"refuse publishers while N messages are ready; default: {_NO_LIMIT}, which removes a limit",
-    )
-    create.add_argument(
-        "--max-bytes",
-        type=argument(_size_limit),
-        metavar="SIZE",
-        help="refuse publishers while the values of the ready messages have this size, such as 500MB or 2GiB;"
-        f" default: {_NO_LIMIT}, which removes a limit",
     )
 
 
@@ -327,45 +292,19 @@ def _queues(parser: CommandParser) -> None:
 
 
 def _up_to(most: int) -> Callable[[str], int]:
-    def parse(text: str) -> int:
-        if not (text.isdecimal() and 1 <= int(text) <= most):
-            raise ValueError(f"{text!r} is not a number from 1 to {most}")
-        return int(text)
-
-    return argument(parse)
+    return argument(partial(count_up_to, most))
 
 
-def _duration_ms(text: str) -> int:
-    if (duration_ms := parse_duration_with_unit_ms(text)) > _INT32_MAX:
-        raise ValueError(f"{text!r} is too long: the limit is 24d")
-    return duration_ms
-
-
-def _length_limit(text: str) -> int:
-    """Parse a number of messages. Returns 0 for no limit."""
-    if text.lower() == _NO_LIMIT:
-        return 0
-    if not text.isdecimal():
-        raise ValueError(f"{text!r} is not a number of messages, nor {_NO_LIMIT}")
-    return _checked_limit(text, int(text))
-
-
-def _size_limit(text: str) -> int:
-    """Parse a size into bytes. Returns 0 for no limit."""
-    if text.lower() == _NO_LIMIT:
-        return 0
-    plain = without_unit(MAX_BYTES, text).strip()
-    if not plain.isdecimal():
-        raise ValueError(f"{text!r} is not a size: write a whole number of bytes, or a unit as in 500MB")
-    return _checked_limit(text, int(plain))
-
-
-def _checked_limit(text: str, limit: int) -> int:
-    if limit == 0:  # RabbitMQ's 0 lets no message wait, and the API's 0 lets all
-        raise ValueError(f"{text!r} is ambiguous: write at least 1, or {_NO_LIMIT} to remove the limit")
-    if limit > _INT64_MAX:
-        raise ValueError(f"{text!r} is too large: write {_NO_LIMIT} for no limit")
-    return limit
+def _of_option_flags(options: argparse.Namespace) -> tuple[dict[str, Any], dict[str, str]]:
+    """Return the keywords of `create_queue` that the flags of queue options set, and the configs of the others."""
+    keywords, configs = {}, {}
+    for option in QUEUE_OPTIONS:
+        if option.config and option.flag and (value := getattr(options, option.flag.name)) is not None:
+            if option.field:
+                keywords[option.field] = value
+            else:
+                configs[option.config.name] = str(value)
+    return keywords, configs
 
 
 async def _create(options: argparse.Namespace) -> int:
@@ -376,7 +315,9 @@ async def _create(options: argparse.Namespace) -> int:
         raise exits.usage("the name of --topic or --dead-letter-topic is empty")
     if options.backoff_max is not None and (options.backoff or 0) > options.backoff_max:
         raise exits.usage("--backoff is longer than --backoff-max")
-    configs, topic_configs = parse_settings(options.config), parse_settings(options.topic_config)
+    keywords, configs = _of_option_flags(options)
+    configs |= parse_settings(options.config)
+    topic_configs = parse_settings(options.topic_config)
     async with open_admin(options) as admin:
         has_topic_options = options.partitions or options.replicas or topic_configs
         old_topics = {topic.name async for topic in admin.list_topics()} if has_topic_options else set()
@@ -390,17 +331,12 @@ async def _create(options: argparse.Namespace) -> int:
                 bindings=options.bind,
                 partition_count=options.partitions,
                 replication_factor=options.replicas,
-                max_deliveries=options.max_deliveries,
-                backoff_ms=options.backoff,
-                backoff_max_ms=options.backoff_max,
-                lock_duration_ms=options.lock,
                 dead_letter_topic="" if options.no_dead_letters else options.dead_letter_topic,
                 start=options.start,
                 configs=configs,
                 topic_configs=topic_configs,
                 ordered=options.ordered,
-                max_length=options.max_length,
-                max_bytes=options.max_bytes,
+                **keywords,
             )
             _tell_of_messages(name, queue, options)
             if (options.backoff is None) != (options.backoff_max is None):

@@ -47,6 +47,7 @@ from odradek.proto.kafka.record_batch import iter_records
 from odradek.proto.kafka.request_error import RequestError
 from odradek.proto.kafka.schema import ZERO_UUID
 from odradek.proto.message_ids import parse_message_id
+from odradek.proto.queue_options import QUEUE_OPTIONS
 from odradek.v1 import group_service_pb2 as group_pb
 from odradek.v1 import queue_service_pb2 as pb
 from odradek.v1 import record_pb2
@@ -81,18 +82,15 @@ async def create_queue(call: GrpcCall, request: pb.CreateQueueRequest) -> pb.Cre
         partition_count=optional(request, "partition_count"),
         replication_factor=optional(request, "replication_factor"),
         bindings=request.bindings,
-        max_deliveries=optional(request, "max_deliveries"),
-        backoff_ms=optional(request, "backoff_ms"),
-        backoff_max_ms=optional(request, "backoff_max_ms"),
-        lock_duration_ms=optional(request, "lock_duration_ms"),
-        dead_letter_topic=optional(request, "dead_letter_topic"),
+        options={
+            one.config.name: value
+            for one in QUEUE_OPTIONS
+            if one.config and one.field and (value := optional(request, one.field)) is not None
+        },
         start=_EDGES.get(request.start),
         start_offsets=request.start_offsets,
         configs=request.configs,
         topic_configs=request.topic_configs,
-        ordered=optional(request, "ordered"),
-        max_length=optional(request, "max_length"),
-        max_bytes=optional(request, "max_bytes"),
     )
     created = await _catalog(call).create(spec)
     return pb.CreateQueueResponse(

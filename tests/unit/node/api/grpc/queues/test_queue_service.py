@@ -314,8 +314,22 @@ REFUSED_CREATIONS = [
     ({"topic": "t", "start_offsets": {0: 1}}, "OFFSET_OUT_OF_RANGE"),
     ({"configs": {"nothing": "1"}}, "nothing"),
     ({"configs": {"odradek.share.backoff.ms": "1"}, "backoff_ms": 2}, "another field"),
+    ({"configs": {"odradek.share.max.messages": "1"}, "max_length": 2}, "another field of the request sets"),
+    (
+        {"configs": {"odradek.share.ordered": "true"}, "ordered": False},
+        "another field of the request removes",
+    ),
+    ({"max_bytes": -1}, "max_bytes -1"),
     ({"topic_configs": {"retention.ms": "soon"}}, "retention.ms"),
 ]
+
+
+@on_node
+async def test_a_rule_may_come_both_as_a_field_and_as_a_config(node):
+    configs = {"odradek.share.ordered": "true", "odradek.share.max.messages": "10"}
+    queue = await Queue(node.services).create(ordered=True, max_length=10, max_bytes=11, configs=configs)
+    found = await described(queue)
+    assert (found.ordered, found.max_length, found.max_bytes) == (True, 10, 11)
 
 
 @on_node
