@@ -219,6 +219,7 @@ def test_mistakes_are_named(move, source, target, topic, tmp_path, capsys):
         ("\ufeffsecurity.protocol=sasl_ssl \r\nsasl.mechanism=PLAIN\r\n", "username and password"),
         ("security.protocol=SSL\nssl.truststore.location=/no/store", "/no/store"),
         ("sasl.username=me", "librdkafka"),
+        ("# Zug\udce4nge\nssl.key.password=b\udce4r", "client.properties: line 2 is not UTF-8"),
     ):
-        (tmp_path / "client.properties").write_text(text)
+        (tmp_path / "client.properties").write_text(text, errors="surrogateescape")
         assert said in move(f"plan --source-config {tmp_path}/client.properties", 2)

@@ -6,24 +6,11 @@ two things is refused, because a retention that is shorter than intended deletes
 from __future__ import annotations
 
 import re
-from fractions import Fraction
 from math import inf
 from typing import Final
 
-from odradek.common.units import DURATION_UNITS_MS, parse_size_bytes
+from odradek.common.units import DURATION_UNITS_MS, exact_duration_ms, parse_size_bytes
 
-_SPELLINGS: Final = {
-    "ms": "ms msec millis millisecond milliseconds",
-    "s": "s sec secs second seconds",
-    "m": "m min mins minute minutes",
-    "h": "h hr hrs hour hours",
-    "d": "d day days",
-    "w": "w week weeks",
-}
-_UNITS_MS: Final = {
-    word: DURATION_UNITS_MS[unit] for unit, words in _SPELLINGS.items() for word in words.split()
-}
-_PART: Final = re.compile(r"([0-9]+(?:\.[0-9]+)?) *([A-Za-z]+) *")
 _TIME_NAME: Final = re.compile(r"\.(ms|millis|secs|seconds|minutes|hours)$")
 _SIZE_NAME: Final = re.compile(r"\bbytes\b|\.buffer\.size$|\.throttled\.rate$|_byte_rate$")
 _RATE_NAME: Final = re.compile(r"(rate|per\.second)$")
@@ -40,7 +27,7 @@ def without_unit(name: str, value: str) -> str:
 
     Raises ValueError for a unit that is unknown, ambiguous or of the wrong kind."""
     text = value.strip()
-    unit_ms = _UNITS_MS[found[1]] if (found := _TIME_NAME.search(name)) else None
+    unit_ms = DURATION_UNITS_MS[found[1]] if (found := _TIME_NAME.search(name)) else None
     if not text or not (unit_ms or _SIZE_NAME.search(name)):
         return value
     if len(text) > _LENGTH_MAX:
@@ -97,19 +84,7 @@ def _limit(value: str | None, unknown: float) -> float:
 
 
 def _time(name: str, text: str, unit_ms: int) -> int:
-    parts = _PART.findall(text)
-    if _PART.sub("", text) or any(unit.lower() not in _UNITS_MS for _, unit in parts):
-        raise ValueError(
-            "this setting is a time: write a number with ms, s, min, h, d or w, such as 12h or 7d, and months or"
-            " years in days"
-        )
-    units = [unit for _, unit in parts]
-    if "M" in units or ("retention" in name and units == ["m"]):
-        number = next(number for number, unit in parts if unit in "mM")
-        raise ValueError(
-            f"this is ambiguous: write {number}min for minutes, or {float(number) * 31:g}d for months"
-        )
-    total = sum(Fraction(number) * _UNITS_MS[unit.lower()] for number, unit in parts)
+    total = exact_duration_ms(text, may_be_months="retention" in name)
     if total % unit_ms:
         raise ValueError(f"this setting takes only whole {name.rpartition('.')[2]}")
     return int(total // unit_ms)

@@ -1,25 +1,27 @@
 """Reads and decodes the text files that people give to a node or a client, such as settings and passwords.
 
-A file may be UTF-8, UTF-16 or UTF-32, with or without a byte-order mark. Other bytes, such as Latin-1, become lone
-surrogates, as in `os.environ`. They do no harm in a comment, and the function `checked` rejects them elsewhere. Their
-encoding is not guessed, because a wrong guess would change a password.
+A file is UTF-8, or UTF-16 with a byte-order mark. Other bytes, such as Latin-1, become lone surrogates, as in
+`os.environ`. They do no harm in a comment, and the function `checked` rejects them elsewhere. Their encoding is not
+guessed, because a wrong guess would change a password.
 """
 
 from __future__ import annotations
 
+import codecs
 import errno
 import os
 import re
 from typing import BinaryIO, Final
 
+import webencodings
+
 MARK: Final = "\ufeff"
 FILE_BYTES_MAX: Final = 16 * 1024 * 1024
-_WIDE: Final = ("utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be")
-"""The encodings besides UTF-8. UTF-32 is first, because its byte-order marks begin like those of UTF-16."""
+_ESCAPE: Final = "odradek.escape"
 
 
 class EncodingError(ValueError):
-    """A line of a text file could not be decoded. The message gives its number, and never its text."""
+    """A part of a text could not be decoded. The message never quotes it."""
 
 
 def read(path: str | os.PathLike[str]) -> str:
@@ -38,25 +40,13 @@ def read_stream(file: BinaryIO, name: str) -> str:
 
 def decode(data: bytes) -> str:
     """The text of a file's content, without its byte-order mark."""
-    encoding = marked_encoding(data) or _unmarked_encoding(data)
-    if encoding is None:
-        return data.decode("utf-8", "surrogateescape").lstrip(MARK)
-    return data.decode(encoding, "replace").replace("\ufffd", "\udcff").lstrip(MARK)
-
-
-def encoding_of(data: bytes) -> str:
-    """The encoding in which `decode` reads a file's content."""
-    return marked_encoding(data) or _unmarked_encoding(data) or "utf-8"
-
-
-def marked_encoding(start: bytes | bytearray) -> str | None:
-    """The form of UTF-16 or UTF-32 whose byte-order mark the bytes begin with."""
-    return next((encoding for encoding in _WIDE if start.startswith(MARK.encode(encoding))), None)
+    text: str = webencodings.decode(data, "utf-8", _ESCAPE)[0]
+    return text
 
 
 def checked(text: str) -> str:
     """Return the text unchanged, or raise EncodingError if a part of it could not be decoded."""
-    if found := re.search("[\0\ud800-\udfff]", text):
+    if found := re.search("^\ufeff|[\0\ud800-\udfff]", text):
         line = text.count("\n", 0, found.start()) + 1
         raise EncodingError(f"line {line} is not UTF-8: save the file as UTF-8")
     return text
@@ -71,10 +61,10 @@ def secret(text: str) -> str:
     return text[:end] + re.split("[\r\n]", text[end:], maxsplit=1)[0]
 
 
-def _unmarked_encoding(data: bytes) -> str | None:
-    """Detect UTF-16 or UTF-32 without a byte-order mark, from the zero bytes of a first character below U+0100."""
-    for encoding in _WIDE:
-        width = len("a".encode(encoding))
-        if len(data) >= width and "\0" < data[:width].decode(encoding, "replace") <= "\xff":
-            return encoding
-    return None
+def _escape(error: UnicodeError) -> tuple[str, int]:
+    """Handle an error like `surrogateescape`, which itself fails on the bytes below 128 of damaged UTF-16."""
+    assert isinstance(error, UnicodeDecodeError), error
+    return "".join(chr(0xDC80 | byte) for byte in error.object[error.start : error.end]), error.end
+
+
+codecs.register_error(_ESCAPE, _escape)

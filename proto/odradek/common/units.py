@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import re
+from fractions import Fraction
 from typing import Final
 
-DURATION_UNITS_MS: Final = {
-    "ms": 1,
-    "s": 1000,
-    "m": 60_000,
-    "h": 3_600_000,
-    "d": 86_400_000,
-    "w": 604_800_000,
+_SPELLINGS: Final = {
+    1: "ms msec millis millisecond milliseconds",
+    1000: "s sec secs second seconds",
+    60_000: "m min mins minute minutes",
+    3_600_000: "h hr hrs hour hours",
+    86_400_000: "d day days",
+    604_800_000: "w week weeks",
 }
+DURATION_UNITS_MS: Final = {word: unit_ms for unit_ms, words in _SPELLINGS.items() for word in words.split()}
 _SIZE: Final = re.compile(r"(\d+(?:\.\d+)?)\s*([a-z]*)", re.IGNORECASE)
 _SIZE_UNITS: Final = {
     "": 1,
@@ -22,20 +24,35 @@ _SIZE_UNITS: Final = {
     **{letter: 1024 ** (power + 1) for power, letter in enumerate("kmgt")},
     **{f"{letter}b": 1000 ** (power + 1) for power, letter in enumerate("kmgt")},
 }
-_DURATION_PART: Final = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h|d|w)")
+_DURATION_PART: Final = re.compile(r"([0-9]+(?:\.[0-9]+)?) *([A-Za-z]+) *")
+
+
+def exact_duration_ms(text: str, *, may_be_months: bool = False) -> Fraction:
+    """Parse a duration with units, such as `250ms`, `1h30m` or `7 days`, into ms.
+
+    `6M` is refused as ambiguous, and so is `6m` where the duration `may_be_months`."""
+    parts = _DURATION_PART.findall(text)
+    units = [unit for _, unit in parts]
+    if (
+        not parts
+        or _DURATION_PART.sub("", text)
+        or any(unit.lower() not in DURATION_UNITS_MS for unit in units)
+    ):
+        raise ValueError(
+            f"{text!r} is not a duration: write a number with ms, s, min, h, d or w, such as 90s or 1h30m, and months"
+            " or years in days"
+        )
+    if "M" in units or (may_be_months and units == ["m"]):
+        number = next(number for number, unit in parts if unit in "mM")
+        raise ValueError(
+            f"{text!r} is ambiguous: write {number}min for minutes, or {float(number) * 31:g}d for months"
+        )
+    return sum((Fraction(number) * DURATION_UNITS_MS[unit.lower()] for number, unit in parts), Fraction())
 
 
 def parse_duration_ms(text: str) -> int:
-    """Parse a duration such as `250ms`, `90s`, `1h30m` or `7d` into ms. A bare number is ms."""
-    if text.isdecimal():
-        return int(text)
-    parts = _DURATION_PART.findall(text)
-    if not parts or "".join(number + unit for number, unit in parts) != text:
-        raise ValueError(
-            f"{text!r} is not a duration: write a number with ms, s, m, h, d or w, such as 90s or 1h30m"
-        )
-    total: float = sum(float(number) * DURATION_UNITS_MS[unit] for number, unit in parts)
-    return round(total)
+    """Parse a duration into whole ms. A bare number is ms."""
+    return int(text) if text.isdecimal() else round(exact_duration_ms(text))
 
 
 def parse_duration_with_unit_ms(text: str) -> int:

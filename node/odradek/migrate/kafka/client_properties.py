@@ -11,7 +11,7 @@ from typing import Final
 
 from odradek.common import text_files
 from odradek.node.config import ConfigError, NodeConfig
-from odradek.node.config.properties import parse_properties
+from odradek.node.config.properties import is_damaged, read_properties
 from odradek.node.config.providers import fill_in
 from odradek.node.net.peer import PeerConnection
 from odradek.node.security.authentication.sasl import OAUTHBEARER, PLAIN, SERVED
@@ -32,9 +32,13 @@ _OF_LIBRDKAFKA: Final = {
 
 def read_client_properties(path: str) -> dict[str, str]:
     """Return the settings of a file, with the values of its config providers. Raises ConfigError and OSError."""
-    # Java reads the file as Latin-1, so that is what bytes are that are not UTF-8.
-    text = re.sub("[\udc80-\udcff]", lambda byte: chr(ord(byte[0]) & 0xFF), text_files.read(path))
-    given = parse_properties(text)
+    given = {}
+    for name, value, line in read_properties(text_files.read(path)):
+        if is_damaged(name + value):
+            raise ConfigError(
+                f"line {line} is not UTF-8: save the file as UTF-8, or write \\uXXXX for a character"
+            )
+        given[name] = value
     for name, of_java in _OF_LIBRDKAFKA.items():
         if name in given and of_java not in given:
             raise ConfigError(f"{name} is librdkafka's setting: use the Java client's {of_java}")

@@ -16,6 +16,7 @@ from odradek.client.text.quantities import (
         ("90s", 90_000),
         ("1.5s", 1500),
         ("1h30m", 5_400_000),
+        ("30min", 1_800_000),
         ("7d", 604_800_000),
     ],
 )
@@ -23,7 +24,7 @@ def test_durations(text, ms):
     assert parse_duration_ms(text) == ms
 
 
-@pytest.mark.parametrize("text", ["", "s", "5 s", "-5s", "1h30", "5y", "1h-3m"])
+@pytest.mark.parametrize("text", ["", "s", "-5s", "1h30", "5y", "1h-3m"])
 def test_no_durations(text):
     with pytest.raises(ValueError, match="write a number with ms"):
         parse_duration_ms(text)

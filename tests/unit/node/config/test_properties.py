@@ -1,72 +1,35 @@
-"""The properties format: cases from its definition, and a round trip over any text."""
+"""What is added to `javaproperties`: line numbers and errors."""
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
-from odradek.node.config.properties import format_properties, parse_properties
+from odradek.node.config.properties import format_properties, parse_properties, read_properties
 from odradek.proto.kafka.config_types import ConfigError
 
 
-@pytest.mark.parametrize(
-    ("text", "expected"),
-    [
-        ("", {}),
-        ("# comment\n  ! another\n\n\t\n", {}),
-        ("a=b", {"a": "b"}),
-        ("a = b ", {"a": "b "}),
-        ("a:b", {"a": "b"}),
-        ("a b", {"a": "b"}),
-        ("a \t= \f b", {"a": "b"}),
-        ("a", {"a": ""}),
-        ("a=", {"a": ""}),
-        ("=b", {"": "b"}),
-        ("a==b", {"a": "=b"}),
-        ("a= #b", {"a": "#b"}),
-        (
-            "listeners=PLAINTEXT://:9092,CONTROLLER://:9093",
-            {"listeners": "PLAINTEXT://:9092,CONTROLLER://:9093"},
-        ),
-        ("a=1\na=2", {"a": "2"}),
-        ("a=1\r\nb=2\rc=3", {"a": "1", "b": "2", "c": "3"}),
-        ("fruits = apple, \\\n   pear, \\\n\tplum", {"fruits": "apple, pear, plum"}),
-        ("a=b\\\n# not a comment", {"a": "b# not a comment"}),
-        ("a=b\\\n\nc=d", {"a": "b", "c": "d"}),
-        ("\\\n\n# comment\na=b\\", {"a": "b"}),
-        ("a=b\\\\\nc=d", {"a": "b\\", "c": "d"}),
-        ("a=b\\", {"a": "b"}),
-        ("a\\=b\\ c\\:d=e", {"a=b c:d": "e"}),
-        ("path=C:\\\\x\\ty", {"path": "C:\\x\ty"}),
-        ("a=\\n\\r\\f\\q", {"a": "\n\r\fq"}),
-        ("a=\\u00e9\\u4E2D", {"a": "é中"}),
-        ("a=\\uD83D\\uDE00", {"a": "😀"}),
-        ("name=été", {"name": "été"}),
-    ],
-)
-def test_reading(text, expected):
-    assert parse_properties(text) == expected
+def test_each_entry_has_the_line_where_it_begins():
+    text = "# comment\r\na = b \n\nfruits: apple, \\\n   pear\rpath=C:\\\\x\\u00e9\\q\na"
+    assert list(read_properties(text)) == [
+        ("a", "b ", 2),
+        ("fruits", "apple, pear", 4),
+        ("path", "C:\\xéq", 6),
+        ("a", "", 7),
+    ]
 
 
-@pytest.mark.parametrize("text", ["a=\\u12", "a=\\u12g4", "\\u=b"])
-def test_a_malformed_escape_is_refused(text):
-    with pytest.raises(ConfigError, match="hexadecimal"):
-        parse_properties(text)
+@pytest.mark.parametrize("line", ["a=hunter\\u12", "a=C:\\users", "\\u=b"])
+def test_a_malformed_escape_is_refused_and_not_shown(line):
+    with pytest.raises(ConfigError, match=r"^line 2: \\u is not followed by four .* for a backslash$"):
+        parse_properties(f"# comment\n{line}")
+
+
+@pytest.mark.parametrize("name", ["\ufeffssl.client.auth", "\xa0ssl.client.auth", "ssl.client.auth\u200b"])
+def test_a_name_with_an_invisible_character_is_not_taken_for_an_unknown_one(name):
+    with pytest.raises(ConfigError, match=r"^line 2: the name has an invisible character \(U\+"):
+        parse_properties(f"a=b\n{name}=required")
 
 
 def test_writing_is_plain_ascii_on_one_line_each():
-    text = format_properties({"a b": " x y", "é": "1\n2", "#c": "=d"})
-    assert text == "a\\ b=\\ x y\n\\u00e9=1\\n2\n\\#c==d\n"
-
-
-@given(st.dictionaries(st.text(), st.text()))
-def test_what_is_written_is_read_back(properties):
-    assert parse_properties(format_properties(properties)) == properties
-
-
-@given(st.text())
-def test_any_text_is_read_or_refused(text):
-    try:
-        properties = parse_properties(text)
-    except ConfigError:
-        return
-    assert parse_properties(format_properties(properties)) == properties
+    properties = {"a b": " x y", "é": "1\n2", "voters": "1@a:9093"}
+    text = format_properties(properties)
+    assert text == "a\\ b=\\ x y\n\\u00e9=1\\n2\nvoters=1@a\\:9093\n"
+    assert parse_properties(text) == properties

@@ -25,6 +25,7 @@ from odradek.client.cli.records.input_format import (
     parse_timestamp,
     too_long,
 )
+from odradek.client.cli.records.utf8_input import Utf8Input
 from odradek.common import text_files
 
 _DELIMITERS: Final = ",;\t|"
@@ -55,8 +56,9 @@ def read_csv(
 ) -> Iterator[InputRecord]:
     """Yield a record for each row that is not empty. Raises ValueError with the number of the line. A row that does not
     fit the columns goes to `on_bad` instead, if that is given."""
+    source = _CsvInput(Utf8Input(read, options.encoding or "utf-8").read)
     columns: _Columns | None = None
-    for number, cells in _limited_rows(_CsvInput(read), options):
+    for number, cells in _limited_rows(source, options):
         is_first = columns is None
         try:
             columns = columns or _Columns(options, cells)
@@ -154,7 +156,7 @@ def _limited_rows(source: _CsvInput, options: CsvOptions) -> Iterator[tuple[int,
     """Yield the cells of each row that is not empty, with the number of its first line."""
     number = 1
     try:
-        for cells, last_line in _rows(_lines(source, options.encoding), options.delimiter):
+        for cells, last_line in _rows(_lines(source), options.delimiter):
             source.row_bytes = 0
             if any(cell.strip() for cell in cells):
                 yield number, cells
@@ -208,19 +210,14 @@ def _delimiter(rows: list[str]) -> str:
     return found[0]
 
 
-def _lines(source: _CsvInput, encoding: str | None) -> Iterator[str]:
-    """Yield the lines of the input with their ends. A byte-order mark tells the encoding, else it is `encoding`."""
+def _lines(source: _CsvInput) -> Iterator[str]:
+    """Yield the lines of the input with their ends, and without the byte-order marks of concatenated files."""
     data = io.BufferedReader(source)
-    start = data.peek(4)
-    if start.startswith(_WORKBOOKS):
+    if data.peek(4).startswith(_WORKBOOKS):
         raise ValueError('the input is a workbook or an archive: save the sheet as "CSV UTF-8"')
-    is_marked_utf_8 = start.startswith(text_files.MARK.encode())
-    encoding = text_files.marked_encoding(start) or (None if is_marked_utf_8 else encoding) or "utf-8"
-    for number, line in enumerate(io.TextIOWrapper(data, encoding, "surrogateescape", newline=""), 1):
+    for number, line in enumerate(io.TextIOWrapper(data, "utf-8", "surrogateescape", newline=""), 1):
         if _UNDECODED.search(line):
-            fault, likely = (
-                ("has a zero byte", "utf-16-le") if "\0" in line else (f"is not {encoding.upper()}", "cp1252")
-            )
+            fault, likely = ("has a zero byte", "utf-16-le") if "\0" in line else ("is not UTF-8", "cp1252")
             raise ValueError(
                 f'line {number} of the input {fault}: save the file as "CSV UTF-8", or name its'
                 f" encoding, such as --encoding {likely}"

@@ -15,7 +15,6 @@ from __future__ import annotations
 import re
 import struct
 import time
-from codecs import getincrementaldecoder
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache
 from typing import Final, NamedTuple
@@ -25,6 +24,7 @@ from odradek.client.cli.arguments.times import parse_timestamp_ms
 from odradek.client.cli.output.printing import complain
 from odradek.client.cli.records.header_text import parse_headers
 from odradek.client.cli.records.record_format import split_template
+from odradek.client.cli.records.utf8_input import Utf8Input
 from odradek.common import text_files
 
 LETTERS: Final = "tpksThKSR"
@@ -32,8 +32,8 @@ _SIZED_BY: Final = {"K": "k", "S": "s", "R": "s"}
 _CHUNK_BYTES: Final = 256 * 1024
 _DIGITS: Final = re.compile(rb"\s*[+-]?[0-9]{1,20}\s*")
 _MARK: Final = text_files.MARK.encode()
-#: Matches input that is UTF-32, or UTF-16 without a byte-order mark.
-_NOT_UTF8: Final = re.compile(rb"\xff\xfe\0\0|\0\0\xfe\xff|(?:[\t\n\r -~]\0){2}|(?:\0[\t\n\r -~]){2}")
+#: Characters that alternate with zero bytes. Lines may be binary, but these would be cut inside their characters.
+_WIDE_TEXT: Final = re.compile(rb"(?:[\t\n\r -~]\0){2}|(?:\0[\t\n\r -~]){2}|\0\0\xfe\xff")
 
 RECORD_BYTES_MAX: Final = 32 * 1024 * 1024
 """The largest record that the command sends, before compression. The topic's limit applies after it."""
@@ -128,7 +128,11 @@ class InputFormat:
                 yield _record(self._fields(source), number)
             except ValueError as error:
                 named = ValueError(f"{self.unit} {number} of the input: {reason(error)}")
-                if on_bad is None or not self._end or isinstance(error, InputTooLongError):
+                if (
+                    on_bad is None
+                    or not self._end
+                    or isinstance(error, InputTooLongError | text_files.EncodingError)
+                ):
                     raise named from None
                 on_bad(named)
 
@@ -296,37 +300,17 @@ class _Buffered:
     also matches \\r\\n, and byte-order marks before records are skipped."""
 
     def __init__(self, read: Read, lines: bool = True, *, is_json: bool = False) -> None:
-        self._read = read
+        self._read = Utf8Input(read).read if lines else read
         self._is_json = is_json
         self._lines = lines
         self._buffer = bytearray()
         self._position = 0
         self._ended = False
-        if lines and not self.at_end():
-            if _NOT_UTF8.match(self._buffer):
-                raise ValueError(
-                    "the input looks like UTF-32, or like UTF-16 without a byte-order mark: convert it to UTF-8, for"
-                    " example with `iconv -f UTF-16LE -t UTF-8`"
-                )
-            while len(self._buffer) < 2 and self._buffer[0] >= 0xFE and self._more():  # half a mark
-                pass
-            encoding = text_files.marked_encoding(self._buffer)
-            # Lines without a zero byte are not UTF-16, even if they start with the bytes of its byte-order mark.
-            if encoding and (b"\0" in self._buffer or b"\n" not in self._buffer):
-                self._decode(encoding)
-
-    def _decode(self, encoding: str) -> None:
-        """Transcode the buffer and all further input from `encoding` to UTF-8."""
-        decoder, read = getincrementaldecoder(encoding)(), self._read
-
-        def decoded(count: int) -> bytes:
-            while chunk := read(count):
-                if text := decoder.decode(chunk):
-                    return text.encode()
-            return decoder.decode(b"", final=True).encode()
-
-        self._buffer = bytearray(decoder.decode(bytes(self._buffer)).encode())
-        self._read = decoded
+        if lines and not self.at_end() and _WIDE_TEXT.match(self._buffer):
+            raise ValueError(
+                "the input looks like UTF-32, or like UTF-16 without a byte-order mark: convert it to UTF-8, for"
+                " example with `iconv -f UTF-16LE -t UTF-8`"
+            )
 
     def at_end(self) -> bool:
         if self._lines and self._starts_with(_MARK):

@@ -32,7 +32,6 @@ from odradek.client.cli.records.input_format import (
     reason,
 )
 from odradek.client.records import ConsumerRecord
-from odradek.common import text_files
 
 _NAMES: Final = frozenset(
     {"topic", "partition", "offset", "timestamp_ms", "key", "key_base64", "value", "value_base64", "headers"}
@@ -95,7 +94,7 @@ def read_json_lines(
 def _parsed(text: bytes) -> tuple[Any, list[str]]:
     """Return a line's JSON, and the names of the key and value if they are no strings and so are kept as text."""
     try:
-        line = text.decode().lstrip(text_files.MARK)
+        line = text.decode()
         found = json.loads(line)
         if not isinstance(found, dict):
             return found, []

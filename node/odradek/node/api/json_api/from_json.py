@@ -17,7 +17,7 @@ from functools import cache
 from typing import Any, Final
 
 from odradek.common.slices import Steps
-from odradek.common.text_files import MARK, marked_encoding
+from odradek.common.text_files import MARK
 from odradek.node.api.grpc.refusal import StatusError, invalid
 from odradek.node.api.json_api import lists
 from odradek.node.api.json_api.fields import JsonField, fields_of, members_of
@@ -84,8 +84,8 @@ def to_protobuf(
 
     `elements_max` limits each list and map that has no limit of its own. Unless the client `means_base64`, a key or
     value in base64 must look like no word."""
-    if encoding := marked_encoding(text):
-        raise invalid(f"the request is in {encoding.upper()}: send it in UTF-8")
+    if text.startswith((b"\xff\xfe", b"\xfe\xff")):
+        raise invalid("the request is in UTF-16: send it in UTF-8")
     reader = _JsonReader(text, elements_max, means_base64)
     if (yield from reader.peek()):
         yield from reader.message(descriptor)

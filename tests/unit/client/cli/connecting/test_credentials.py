@@ -55,7 +55,7 @@ def test_a_flag_counts_before_a_variable_and_that_before_the_profile():
 def test_each_refusal_has_one_line_and_an_exit_code(odradek, ca, tmp_path, monkeypatch):
     monkeypatch.setattr(os, "isatty", lambda _: False)
     (tmp_path / "password").write_bytes(b"\xef\xbb\xbfroot-secret\r\n")
-    (tmp_path / "token").write_text(token("alice") + "\n", "utf-16-le")
+    (tmp_path / "token").write_text(token("alice") + "\n", "utf-16")
     (tmp_path / "old").write_bytes(b"p\xe4ss\n")
     trusting, password = ("--tls-ca", ca.file), ("--password-file", str(tmp_path / "password"))
     for flags, code, said in [

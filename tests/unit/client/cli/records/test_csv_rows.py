@@ -86,6 +86,7 @@ def test_what_the_first_rows_tell(capsys):
         ('a,b\n1,"x\\"y"\n', {}, "line 2 .* not closed"),
         (CLEAN.encode("latin-1"), {}, "line 4 of the input is not UTF-8.*--encoding cp1252"),
         (CLEAN.encode("utf-16-le"), {}, "line 1 .*--encoding utf-16-le"),
+        (b"a\n\x81\n", {"encoding": "cp1252"}, "read as CP1252, but"),
         (b"PK\x03\x04", {}, "workbook"),
         (CLEAN, {"key": "key"}, "no column 'key', only 'id', 'note'"),
         ("at\n46053\n", {"timestamp": "at"}, "January 1970"),

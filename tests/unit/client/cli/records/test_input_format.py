@@ -145,16 +145,27 @@ def test_lines_in_utf_16_become_utf_8(encoding, count):
             InputRecord("ü😀".encode(), b"a", number=1),
             InputRecord(b"", b"b", number=2),
         ]
-        with pytest.raises(ValueError, match="truncated"):
+        with pytest.raises(ValueError, match=r"read as UTF-16.E, but a part of it is not"):
             list(cut(_trickle(data + b"c", count)))
     assert next(InputFormat("%s;").records(_trickle(data, 1))).value == data
 
 
-@pytest.mark.parametrize("mark", [b"\xff\xfe", b"\xfe\xff"])
-def test_lines_that_only_begin_like_utf_16_keep_their_bytes(mark):
-    for data in (mark + b"odd\nlog\n", mark + b"even\nlog\n"):
-        records = InputFormat("%s\\n").records(_trickle(data, 1000))
-        assert [record.value for record in records] == data.splitlines()
+@pytest.mark.parametrize("damage", [b"\x00\xd8a\0", b"\x80\xdc"])
+def test_damaged_utf_16_is_neither_sent_nor_skipped(damage):
+    read = _trickle("\ufeffa:1\nb:".encode("utf-16-le") + damage + b"\n\0", 2)
+    with pytest.raises(ValueError, match="line 2 of the input: the input is read as UTF-16LE"):
+        list(InputFormat("%k:%s\\n").records(read, print))
+
+
+@pytest.mark.parametrize("count", [1, 1000])
+def test_lines_that_are_not_utf_8_keep_their_bytes(count):
+    data = b"\xffb\xe4d\n\xed\xa0\x80\0\n\xc3"
+    assert [record.value for record in lines_with_keys(_trickle(data, count), None)] == data.split(b"\n")
+
+
+def test_a_short_first_line_waits_for_no_further_input():
+    chunks = [b"1\n"]
+    assert next(lines_with_keys(lambda _: chunks.pop(), None)).value == b"1"
 
 
 @pytest.mark.parametrize("last", [b'"b","2"\n', b'"b","2"\r\n', b'"b","2"', b'"b","2'])

@@ -124,7 +124,7 @@ def test_a_node_that_cannot_log_in_says_why(mechanism, settings, words):
         SaslClient(config(settings | {"sasl.mechanism.inter.broker.protocol": mechanism}), "OUTSIDE")
 
 
-@pytest.mark.parametrize("encoding", ["latin-1", "utf-16", "utf-16-be"])
+@pytest.mark.parametrize("encoding", ["latin-1", "utf-16"])
 @pytest.mark.parametrize("line_end", ["\r\n", "\r"])
 def test_files_of_other_editors(tmp_path, encoding, line_end):
     file = tmp_path / "jaas.conf"

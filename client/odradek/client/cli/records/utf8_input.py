@@ -1,0 +1,48 @@
+"""Converts the input of `odradek produce` to UTF-8 while it arrives."""
+
+from __future__ import annotations
+
+import codecs
+import io
+from collections.abc import Callable
+
+import webencodings
+
+from odradek.common.text_files import EncodingError
+
+
+class Utf8Input:
+    """Reads an input whose encoding is that of its byte-order mark, or else `encoding`.
+
+    Input in UTF-8 keeps all bytes after the mark, also invalid ones, because a record need not be text."""
+
+    def __init__(self, read: Callable[[int], bytes], encoding: str = "utf-8") -> None:
+        codec = codecs.lookup(encoding)
+        self._decoder = webencodings.IncrementalDecoder(
+            webencodings.Encoding(codec.name, codec), "surrogateescape"
+        )
+        self._read = read
+        self._converted = io.BytesIO()
+        self._has_ended = False
+
+    def read(self, count: int) -> bytes:
+        """Return up to `count` bytes, and none only at the end. Raises EncodingError."""
+        while not (data := self._converted.read(count)) and not self._has_ended:
+            chunk = self._read(count)
+            self._has_ended = not chunk
+            self._converted = io.BytesIO(self._convert(chunk))
+        return data
+
+    def _convert(self, chunk: bytes) -> bytes:
+        decoder = self._decoder
+        # The decoder waits for the three bytes of a mark, which would hold back a shorter first line.
+        is_first_line = decoder.encoding is None and chunk.isascii()
+        try:
+            text: str = decoder.decode(chunk, final=self._has_ended or is_first_line)
+            keeps_bytes = not text or decoder.encoding.name == "utf-8"
+            return text.encode(errors="surrogateescape" if keeps_bytes else "strict")
+        except UnicodeError:
+            name = decoder.encoding.name.upper()
+            raise EncodingError(
+                f"the input is read as {name}, but a part of it is not: save it as UTF-8"
+            ) from None
