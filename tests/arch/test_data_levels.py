@@ -5,34 +5,11 @@ from itertools import pairwise
 
 from tests.support.places import ROOT
 
-from odradek.node.config.group_configs import group_configs
-from odradek.node.controller.configs.effective_configs import config_level
 from odradek.node.metadata import data_levels
 from odradek.node.metadata.data_levels import HIGHEST_LEVEL, RELEASES
-from odradek.storage.log_config import topic_definitions
 
-#: The releases before the rule, with their formats and levels, and the levels that they have added.
+#: The releases before the rule, with their formats and levels.
 EARLY_RELEASES = {"0.1.0": (1, 0), "0.2.0": (4, 4), "0.3.0": (9, 9), "0.4.0": (15, 15), "0.5.0": (22, 22)}
-EARLY_LEVELS = {
-    "TRANSACTIONS_LEVEL": 3,
-    "TABLES_LEVEL": 4,
-    "ENVELOPES_LEVEL": 4,
-    "ACL_CHANGES_LEVEL": 6,
-    "JOURNAL_LEVEL": 7,
-    "GROUPS_LEVEL": 8,
-    "SHARE_LEVEL": 9,
-    "ARRIVAL_LEVEL": 11,
-    "AMQP_LEVEL": 14,
-    "SCHEMAS_LEVEL": 15,
-    "DERIVED_EPOCHS_LEVEL": 16,
-    "DELIVERY_BOUND_LEVEL": 17,
-    "REVOCATIONS_LEVEL": 17,
-    "QUEUES_LEVEL": 18,
-    "RULES_LEVEL": 19,
-    "VALIDATION_LEVEL": 20,
-    "MOVES_LEVEL": 21,
-    "AWS_LEVEL": 22,
-}
 #: Each later release, after the one before it.
 STEPS = [(before, release) for before, release in pairwise(RELEASES) if release not in EARLY_RELEASES]
 NEWEST = list(RELEASES)[-1]
@@ -59,11 +36,13 @@ def test_a_release_adds_at_most_one_format_and_one_level():
         assert RELEASES[release].level <= RELEASES[release].format, release
 
 
-def test_a_release_has_one_constant():
-    expected = EARLY_LEVELS | {"HIGHEST_LEVEL": RELEASES[NEWEST].level}
-    for before, release in STEPS:
-        if release == NEWEST or RELEASES[release].level > RELEASES[before].level:
-            expected[constant_of(release)] = RELEASES[before].format + 1
+def test_only_the_last_release_and_this_one_have_a_level():
+    before = RELEASES[STEPS[-1][0]]
+    expected = {
+        "LOWEST_LEVEL": before.level,
+        constant_of(NEWEST): before.format + 1,
+        "HIGHEST_LEVEL": RELEASES[NEWEST].level,
+    }
     found = {name: value for name, value in vars(data_levels).items() if isinstance(value, int)}
     assert found == expected, f"use {constant_of(NEWEST)} for all that is new"
 
@@ -79,17 +58,6 @@ def test_nodes_support_the_open_level_exactly_if_something_needs_it():
         assert level > HIGHEST_LEVEL, f"nothing needs {name}, so it must not lock out the release before"
 
 
-def test_a_new_config_of_topics_or_groups_needs_the_open_level():
-    surfaces = (ROOT / "tests/promises/surface").glob("*.txt")
-    released = "".join(path.read_text(encoding="utf-8") for path in surfaces if path.stem != NEWEST)
-    constant = constant_of(NEWEST)
-    for owner, names in ("topics", topic_definitions()), ("groups", group_configs()):
-        for name in names:
-            if f"setting of {owner} {name}:" not in released:
-                advice = f"`effective_configs.config_level` must return {constant} for {name}"
-                assert config_level(name) == getattr(data_levels, constant), advice
-
-
 def test_no_page_or_sample_has_a_format_that_no_release_has():
     samples = " ".join(path.name for path in (ROOT / "tests/promises/stored").glob("format-*"))
     formats = re.findall(r"format-(\d+)", samples)
@@ -98,8 +66,3 @@ def test_no_page_or_sample_has_a_format_that_no_release_has():
         r"^\| (\d+) \|", text_of("storage/README.md").partition("## Data formats")[2], re.MULTILINE
     )
     assert max(map(int, formats)) == RELEASES[NEWEST].format
-
-
-def test_the_page_on_upgrades_has_the_level_of_each_release():
-    rows = re.findall(r"^\| (\d+\.\d+\.0) \| (\d+) \|", text_of("docs/operate/upgrades.md"), re.MULTILINE)
-    assert dict(rows) == {release: str(data.level) for release, data in RELEASES.items()}

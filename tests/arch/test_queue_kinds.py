@@ -8,8 +8,8 @@ from tests.support.places import ROOT
 NODE = ROOT / "node/odradek/node"
 _ABOVE_QUEUES = {"amqp", "api", "aws", "cli.py", "definitions", "node.py", "schemas", "server"}
 _DECIDING = {"metadata/queue_kinds.py", "queues/options.py"}
-_STORING = {"metadata/amqp_tables.py", "metadata/sqs_queues.py", "cluster/data_format.py"}
-"""These define the stored row, and say which data format its fields need."""
+_STORING = {"metadata/amqp_tables.py", "metadata/sqs_queues.py"}
+"""These define the stored row."""
 _NAMES_OF_A_PROTOCOL = {"AMQP_KIND", "SQS_KIND", "PREFIXES", "QUEUE_PREFIX", "has_amqp_queues"}
 _TEXTS_OF_A_PROTOCOL = {"AMQP", "SQS", "amqp.", "amqp-", "sqs."}
 _WORDS = (".sqs", ".is_in(", '"AMQP"', '"SQS"', '"amqp', '"sqs.', *_NAMES_OF_A_PROTOCOL)

@@ -3,12 +3,10 @@
 import pytest
 from tests.promises import sample_tiers
 from tests.promises.sample_data import unpack
-from tests.promises.sample_tiers import TIERED, tiered_broker
+from tests.promises.sample_tiers import tiered_broker
 from tests.support.waiting import wait_until
 
-from odradek.client import OdradekError
 from odradek.client.descriptions import ConfigChange, ConfigResource
-from odradek.node.cli import main
 
 pytestmark = pytest.mark.ci
 
@@ -25,17 +23,9 @@ def test_stored_objects_are_read_and_dropped_ones_are_deleted(form, tmp_path):
         sample_tiers.check(broker)
 
 
-def test_a_cluster_of_release_0_5_gets_tiered_storage_only_with_its_next_level(tmp_path, monkeypatch):
+def test_a_cluster_of_release_0_5_gets_tiered_storage_at_once(tmp_path, monkeypatch):
     monkeypatch.setenv("ODRADEK_CONFIG", str(tmp_path / "profiles.toml"))
     unpack("release-0.5.0", tmp_path)
     enable = [ConfigChange("remote.storage.enable", "true")]
-    advice = "needs level 23 .* run `odradek cluster features upgrade`"
     with tiered_broker(tmp_path, "stopped") as broker, broker.admin() as admin:
-        with pytest.raises(OdradekError, match=advice):
-            broker.create_topic("events", 1, configs=TIERED)
-        with pytest.raises(OdradekError, match=advice):
-            admin.update_configs(ConfigResource.topic("orders"), enable)
-        assert not (tmp_path / "store").exists()
-
-        assert main(["cluster", "features", "upgrade", "--yes", "-s", broker.grpc_servers]) == 0
         admin.update_configs(ConfigResource.topic("orders"), enable)

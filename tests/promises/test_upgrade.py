@@ -1,43 +1,30 @@
-"""Three nodes of an earlier commit are upgraded one by one while clients work. The tests need git's history."""
+"""Three nodes of an earlier release are upgraded: from 0.6.0 one by one, and else after a full stop.
 
-import socket
+The tests need git's history."""
+
 from contextlib import closing
-from functools import partial
 from http.client import HTTPConnection
 
-import grpc
 import pytest
-from botocore.exceptions import ClientError
 from confluent_kafka import TopicPartition
 from tests.support.clients import amqp_admin as amqp
 from tests.support.clients import confluent
-from tests.support.clients.amqp_wire import Refused, connect
+from tests.support.clients.amqp_wire import connect
 from tests.support.clients.audit import assert_exactly_once_in_order
-from tests.support.clients.aws import aws_client
 from tests.support.clients.compacted import read_table
-from tests.support.clients.kafka_messages import ask
 from tests.support.clients.load import PARTITIONS, Load
 from tests.support.clients.schema_registry import Rest, record
 from tests.support.processes.clusters import Cluster, OdradekFromFile
-from tests.support.processes.earlier_code import EarlierNode, unpack_commit
+from tests.support.processes.earlier_code import RELEASE_0_5_0, RELEASE_0_6_0, EarlierNode, unpack_commit
 from tests.support.processes.presets import OF_THREE, QUICK_GROUPS, replicated_topic
-from tests.support.processes.servers import HOST, free_port
-from tests.support.waiting import wait_until
+from tests.support.processes.servers import HOST, ServerFailed, free_port
 
-from odradek.client import OdradekError, sync
-from odradek.client.descriptions import ConfigChange, ConfigResource
+from odradek.client import sync
 from odradek.common.version import VERSION
 from odradek.node.cli import main
-from odradek.proto.kafka.api import ApiKey
-from odradek.v1.record_service_pb2 import ReadRecordsRequest
-from odradek.v1.record_service_pb2_grpc import RecordServiceStub
+from odradek.node.metadata.data_levels import DATA_VERSION
 
 pytestmark = pytest.mark.timeout(600)
-RELEASES = {"0.3.0": "57c23cc9", "0.4.0": "7fc65c85", "0.5.0": "5a4aa40a", "0.6.0": "317a38a7"}
-BEFORE_QUEUES = [
-    pytest.param("f31506b", id="0.2.0", marks=pytest.mark.ci),
-    pytest.param("a8be4a4b", id="format-8", marks=pytest.mark.long),
-]
 #: Each node leads four partitions, and both others follow it. In the ring it would have one follower.
 SCATTERED = [[1, 2], [2, 3], [3, 1], [1, 3], [2, 1], [3, 2]] * 2
 
@@ -109,10 +96,10 @@ def statuses_of_the_http_api(cluster):
             yield http.getresponse().status
 
 
-def assert_releases(cluster, first_old_node, old_release):
+def assert_releases(cluster, first_old_node):
     with sync.Admin(grpc_address(cluster)) as admin:
         releases = [(node.reachable, node.version) for node in admin.list_nodes()]
-    assert releases == [(True, VERSION if node < first_old_node else old_release) for node in cluster.nodes]
+    assert releases == [(True, VERSION if node < first_old_node else "0.6.0") for node in cluster.nodes]
 
 
 def work(cluster, count):
@@ -125,8 +112,8 @@ def work(cluster, count):
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize(("release", "commit"), RELEASES.items())
-def test_a_group_a_queue_and_open_transactions_continue_through_an_upgrade(capsys, cluster, release):
+@pytest.mark.parametrize("commit", [RELEASE_0_6_0])
+def test_a_group_a_queue_and_open_transactions_continue_through_an_upgrade(cluster):
     cluster.create_topic("orders")
     with sync.Admin(grpc_address(cluster)) as admin:
         admin.create_queue("jobs", topic="orders")
@@ -136,29 +123,12 @@ def test_a_group_a_queue_and_open_transactions_continue_through_an_upgrade(capsy
     producer.begin_transaction()
     registry = Rest(cluster.nodes[1].properties["odradek.http.listener"])
 
-    def assert_later_features_wait(node):
-        """Release 0.3.0 lacks them."""
-        if node == 3:
-            main(["doctor", "--watch", "0", "-s", grpc_address(cluster)])
-            said = capsys.readouterr().out
-            assert "Node 2 has HTTP on" in said and "Node 3 has release 0.3.0, whose HTTP" in said
-        if node > 1:
-            reason = "UNSUPPORTED_VERSION" if node in cluster.nodes else "RESOURCE_NOT_FOUND"
-            with sync.Admin(grpc_address(cluster)) as admin, pytest.raises(OdradekError, match=reason):
-                admin.cancel_message("jobs", "orders/0@0")
-        if node in (2, 3):
-            with pytest.raises(Refused, match="needs data format 14"):
-                declare_amqp_queue(cluster)
-            assert registry.add("s", record()) == 50001 and "needs data format 15" in registry.message
-
     def process_an_order(node):
-        assert_releases(cluster, node, release)
+        assert_releases(cluster, node)
         assert set(statuses_of_the_http_api(cluster)) == {200}
         producer.commit_transaction(60)
         order = b"%d" % node
         confluent.send(cluster, "orders", [order], enable_idempotence=True)
-        if release == "0.3.0":
-            assert_later_features_wait(node)
         assert list(work(cluster, 1)) == [order]
         # A new member starts at the offset of the transaction that was open during the last restart.
         with closing(confluent.consumer(cluster, "billing")) as member:
@@ -178,127 +148,77 @@ def test_a_group_a_queue_and_open_transactions_continue_through_an_upgrade(capsy
     assert [value for _, _, value in read_table(cluster, results)] == [b"1", b"2", b"3"]
 
 
-@pytest.mark.ci
-@pytest.mark.parametrize("commit", [RELEASES["0.5.0"]])
-def test_a_rebalance_puts_the_replicas_of_earlier_nodes_into_the_ring(capsys, cluster):
-    create_scattered_topic(cluster, "orders")
-    rebalance = ["cluster", "rebalance", "--yes", "-s", grpc_address(cluster)]
-    assert main([*rebalance, "--balance-only"]) == 0
-    assert replicas_of(cluster, "orders") == SCATTERED
-    assert "ring" not in capsys.readouterr().out
-
-    assert main(rebalance) == 0
-    said = capsys.readouterr().out
-    assert "a broker has 1.0 followers" in said
-    assert "--balance-only would change 0 partitions, copy 0 B, and leave 2.0 followers" in said
-    ring = [[1, 2]] * 4 + [[2, 3]] * 4 + [[3, 1]] * 4
-    wait_until(lambda: sorted(replicas_of(cluster, "orders")) == ring, 60, cluster.log_tails)
+def start_as(cluster, flavour, *nodes):
+    for node in nodes:
+        cluster.nodes[node].flavour = flavour
+    cluster.start(nodes)
 
 
-@pytest.mark.ci
-def test_release_0_4_0_reads_the_marked_raft_log_and_its_own_writes_there_are_kept(tmp_path):
-    unpack_commit(RELEASES["0.4.0"], tmp_path)
-    earlier = EarlierNode(tmp_path)
-    with Cluster(earlier, tmp_path, 1) as cluster:
-        for number, flavour in enumerate([earlier, OdradekFromFile()] * 2):
-            cluster.nodes[1].flavour = flavour
-            cluster.start()
-            cluster.create_topic(f"t{number}", replication=1)
-            topics = confluent.admin(cluster).list_topics(timeout=30).topics
-            assert topics.keys() >= {f"t{one}" for one in range(number + 1)}
-            assert "damaged" not in cluster.nodes[1].log_tail()
-            cluster.kill(1)
+def assert_refused(cluster, node, flavour, says):
+    cluster.nodes[node].flavour = flavour
+    with pytest.raises(ServerFailed, match=says):
+        cluster.nodes[node].start(120)
+    cluster.kill(node)
 
 
-@pytest.mark.parametrize("commit", BEFORE_QUEUES)
-def test_an_upgrade_keeps_records_and_offsets_and_then_allows_queues(cluster):
-    cluster.create_topic("orders")
-    address = grpc_address(cluster)
-
-    def use_both_releases(node):
-        confluent.send(cluster, "orders", [b"%d" % node], enable_idempotence=True)
-        with closing(confluent.consumer(cluster, "billing")) as consumer:
-            consumer.commit(offsets=[TopicPartition("orders", 0, node)], asynchronous=False)
-        if node == 1:
-            return
-        assert_releases(cluster, node, "")
-        assert set(statuses_of_the_http_api(cluster)) == {405}
-        with sync.Admin(address) as admin, pytest.raises(OdradekError, match="INVALID_UPDATE_VERSION"):
-            admin.upgrade_features()
-        with grpc.insecure_channel(address) as channel:
-            request = ReadRecordsRequest(topic="orders", backward=True)
-            page = RecordServiceStub(channel).ReadRecords(request, timeout=30)
-        assert [int(found.record.value) for found in page.records] == list(range(node, 0, -1))
-
-    upgrade(cluster, use_both_releases)
-    joining = {"group_id": "jobs", "member_id": "m", "subscribed_topic_names": ["orders"]}
-    refused = ask(cluster.nodes[3], ApiKey.SHARE_GROUP_HEARTBEAT, 1, **joining)
-    assert "features upgrade" in refused.error_message
-    with sync.Admin(address) as admin:
-        assert [place.offset for place in admin.list_group_offsets("billing")] == [3]
-        with pytest.raises(OdradekError, match="features upgrade"):
-            admin.update_configs(ConfigResource.group("jobs"), [ConfigChange("odradek.share.backoff.ms", 1)])
-        admin.upgrade_features()
-        admin.create_queue("jobs", topic="orders", start="earliest")
-    assert list(work(cluster, 3)) == [b"1", b"2", b"3"]
-    assert set(statuses_of_the_http_api(cluster)) == {405}
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("commit", [RELEASES["0.4.0"]])
-def test_a_restore_raises_leader_epochs_once_the_last_node_is_upgraded(cluster, tmp_path, capsys):
-    location = str(tmp_path / "backups")
-    addresses = {node: one.properties["odradek.grpc.listener"] for node, one in cluster.nodes.items()}
-    cluster.create_topic("orders", 1, 3)
-    confluent.send(cluster, "orders", [b"order"])
-    assert main(["backup", "create", location, "-s", addresses[1]]) == 0
-    for node, server in cluster.nodes.items():
-        cluster.stop(node)
-        server.flavour = OdradekFromFile()
-        cluster.start([node])
-        for at in 1, 3:
-            name = f"with-{node}-at-{at}"
-            assert (
-                main(["backup", "restore", location, "--topic", "orders", "--as", name, "-s", addresses[at]])
-                == 0
-            )
-            with sync.Admin(addresses[at]) as admin:
-                (partition,) = admin.list_partitions(name)
-            is_upgraded = node == 3
-            assert (partition.leader_epoch > 1_000) == is_upgraded
-            notes = capsys.readouterr().err
-            assert notes.count("leader epochs begin anew") == (0 if is_upgraded else 1)
-            if is_upgraded:
-                assert ("rolled back to 0.4.0" in notes) == (at == 1)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("commit", [RELEASES["0.4.0"]])
-def test_sqs_sns_and_access_keys_wait_for_the_last_node(cluster):
-    def is_listening():
-        with socket.socket() as probe:
-            return probe.connect_ex((HOST, port)) == 0
-
-    port = free_port()
-    address = f"{HOST}:{port}"
-    sqs = aws_client("sqs", f"http://{address}")
-    sns = aws_client("sns", f"http://{address}")
-    cluster.nodes[1].configure({"odradek.aws.listener": address, "delegation.token.secret.key": "secret"})
+def data_level(cluster):
     with sync.Admin(grpc_address(cluster)) as admin:
-        admin.set_user("ann", "password")
-    for node, server in cluster.nodes.items():
-        cluster.stop(node)
-        server.flavour = OdradekFromFile()
-        cluster.start([node])
-        wait_until(is_listening, 60, "the port for SQS, which opens after Kafka's")
-        with sync.Admin(grpc_address(cluster)) as admin:
-            for create in (
-                partial(sqs.create_queue, QueueName="jobs"),
-                partial(sns.create_topic, Name="events"),
-                partial(admin.create_access_key, "ann"),
-            ):
-                if node == 3:
-                    create()
-                else:
-                    with pytest.raises((ClientError, OdradekError), match="which all nodes must support"):
-                        create()
+        return next(one.level for one in admin.list_features() if one.name == DATA_VERSION)
+
+
+def send_order(cluster, number):
+    cluster.await_in_sync({"orders": 1}, len(cluster.running))
+    confluent.send(cluster, "orders", [b"%d" % number], enable_idempotence=True)
+
+
+def orders(cluster):
+    return [int(value) for _, _, value in read_table(cluster, "orders")]
+
+
+@pytest.mark.ci
+@pytest.mark.parametrize("commit", [RELEASE_0_5_0])
+def test_an_older_cluster_is_upgraded_only_after_a_full_stop_and_a_dead_node_does_not_block_it(cluster):
+    earlier, this = cluster.flavour, OdradekFromFile()
+    cluster.create_topic("orders")
+    send_order(cluster, 1)
+    cluster.stop(1)
+    assert_refused(cluster, 1, this, "a release before 0.6.0 runs on node 2, 3")
+    start_as(cluster, earlier, 1)
+    assert data_level(cluster) == 22
+    send_order(cluster, 2)
+
+    cluster.kill(3)
+    cluster.stop(1)
+    cluster.stop(2)
+    start_as(cluster, this, 1, 2)
+    assert data_level(cluster) == 23
+    send_order(cluster, 3)
+    assert_refused(
+        cluster, 3, earlier, "level 23 of the feature odradek.data.version, which needs a later release"
+    )
+    start_as(cluster, this, 3)
+    send_order(cluster, 4)
+    assert orders(cluster) == [1, 2, 3, 4]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("commit", [RELEASE_0_5_0])
+def test_a_cluster_of_0_6_0_with_a_low_level_is_upgraded_after_the_command_that_a_node_names(
+    cluster, tmp_path
+):
+    (tmp_path / "0.6.0").mkdir()
+    unpack_commit(RELEASE_0_6_0, tmp_path / "0.6.0")
+    earlier, this = EarlierNode(tmp_path / "0.6.0"), OdradekFromFile()
+    cluster.create_topic("orders")
+    send_order(cluster, 1)
+    cluster.kill_all()
+    start_as(cluster, earlier, 1, 2, 3)
+
+    cluster.stop(1)
+    assert_refused(cluster, 1, this, "run `odradek cluster features upgrade`")
+    start_as(cluster, earlier, 1)
+    assert main(["cluster", "features", "upgrade", "--yes", "-s", grpc_address(cluster)]) == 0
+    cluster.stop(1)
+    start_as(cluster, this, 1)
+    send_order(cluster, 2)
+    assert orders(cluster) == [1, 2]

@@ -1,4 +1,4 @@
-"""Three nodes of an earlier release are upgraded as the manual says, while applications of each protocol run."""
+"""Three nodes of release 0.6.0 are upgraded as the manual says, while applications of each protocol run."""
 
 import contextlib
 import re
@@ -7,8 +7,6 @@ import pytest
 from tests.promises.under_load.loads import CeleryTasks, FifoMessages, NativeJobs, SqsMessages, Transactions
 from tests.support.processes.clusters import Cluster, OdradekFromFile
 from tests.support.processes.earlier_code import (
-    RELEASE_0_4_0,
-    RELEASE_0_5_0,
     RELEASE_0_6_0,
     EarlierNode,
     unpack_commit,
@@ -20,26 +18,20 @@ from tests.support.waiting import wait_until
 from odradek.client import sync
 from odradek.common.version import VERSION
 from odradek.node.cli import main
-from odradek.node.metadata import data_levels
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 NODES = (1, 2, 3)
 #: All timeouts have their defaults, so that a busy machine causes no failover.
 PROPERTIES = {"default.replication.factor": "3", "min.insync.replicas": "2"}
-#: The commit of each release, and its listeners besides Kafka's.
-RELEASES = {
-    "0.4.0": (RELEASE_0_4_0, ("grpc", "amqp")),
-    "0.5.0": (RELEASE_0_5_0, ("grpc", "amqp", "aws")),
-    "0.6.0": (RELEASE_0_6_0, ("grpc", "amqp", "aws")),
-}
+RELEASE = "0.6.0"
+PROTOCOLS = ("grpc", "amqp", "aws")
 
 
 @pytest.fixture
-def cluster(release, tmp_path):
-    commit, protocols = RELEASES[release]
-    unpack_commit(commit, tmp_path)
+def cluster(tmp_path):
+    unpack_commit(RELEASE_0_6_0, tmp_path)
     listeners = {
-        node: {f"odradek.{name}.listener": f"{HOST}:{free_port()}" for name in protocols} for node in NODES
+        node: {f"odradek.{name}.listener": f"{HOST}:{free_port()}" for name in PROTOCOLS} for node in NODES
     }
     with Cluster(EarlierNode(tmp_path), tmp_path, len(NODES), PROPERTIES, listeners) as cluster:
         cluster.start()
@@ -102,8 +94,7 @@ def assert_no_errors_in_logs(cluster):
         assert not error, f"node {node}: {log[error.start() :][:3000]}"
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_transactions_and_the_workers_of_queues_lose_nothing_in_a_rolling_upgrade(cluster, release, tmp_path):
+def test_transactions_and_the_workers_of_queues_lose_nothing_in_a_rolling_upgrade(cluster, tmp_path):
     with contextlib.ExitStack() as stack:
         servers = grpc_servers(cluster)
         admin = stack.enter_context(sync.Admin(servers))
@@ -113,21 +104,19 @@ def test_transactions_and_the_workers_of_queues_lose_nothing_in_a_rolling_upgrad
         queues = [tasks, jobs]
         transactions.start()
         tasks.start()
-        jobs.start(EarlierNode(tmp_path), release)
-        if release != "0.4.0":
-            for kind in SqsMessages, FifoMessages:
-                messages = stack.enter_context(kind(admin, tmp_path / kind.name, addresses(cluster, "aws")))
-                messages.start()
-                queues.append(messages)
+        jobs.start(EarlierNode(tmp_path), RELEASE)
+        for kind in SqsMessages, FifoMessages:
+            messages = stack.enter_context(kind(admin, tmp_path / kind.name, addresses(cluster, "aws")))
+            messages.start()
+            queues.append(messages)
         applications = [transactions, *queues]
         await_progress(applications)
-        assert releases(admin) == [release] * len(NODES)
+        assert releases(admin) == [RELEASE] * len(NODES)
 
         for node in NODES:
             restart(cluster, node, OdradekFromFile(), applications)
         assert releases(admin) == [VERSION] * len(NODES)
 
-        assert has_newest_levels(admin) == (data_levels.RELEASES[release].level == data_levels.HIGHEST_LEVEL)
         with holding(queues):
             assert main(["cluster", "features", "upgrade", "-s", servers]) == 0
             wait_until(lambda: has_newest_levels(admin), PATIENCE_S)

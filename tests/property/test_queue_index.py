@@ -44,18 +44,23 @@ class Group:
         return offset < cursor.offset and (not entry.due_ms or (entry.due_ms, offset) <= cursor[1:])
 
 
+class WithoutArrivals(LogConfig):
+    """Writes batches as in the data formats before 11, whose records count from different times."""
+
+    stores_arrival = False
+
+
 class World:
     def __init__(self, seed):
         self.random = random = Random(seed)
         self.storage = Storage(queue_run_offsets=random.choice([3, 8, 20, 65536]))
-        self.config = LogConfig(
+        self.config = WithoutArrivals(
             queue_keep_unfinished=False,
             queue_enable=True,
             segment_bytes=random.choice([6000, 1 << 20]),
             retention_ms=RETENTION_MS,
             file_delete_delay_ms=0,
             message_timestamp_type=random.choice(["CreateTime", "LogAppendTime"]),
-            awaits_arrival_format=True,  # so that the records of one batch count from different times
         )
         self.lane_share, self.delay_share = random.choice([0, 0.2, 1]), random.choice([0, 0.1, 0.6, 1])
         self.entries, self.batch_ends = [], [0]

@@ -15,8 +15,6 @@ from tests.support.clients.kafka_messages import build
 from odradek.client import OdradekError
 from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.common.slices import Wait
-from odradek.node.controller import features
-from odradek.node.metadata.data_levels import DATA_VERSION, VALIDATION_LEVEL
 from odradek.node.schemas.topic import SchemaTopic
 from odradek.node.schemas.validation import ids
 from odradek.node.schemas.validation.registry_reads import SPACING_S
@@ -293,20 +291,10 @@ def test_settings_that_cannot_work_are_refused(stage, topic, resource, name, val
         stage.admin("update_configs", resource or ConfigResource.topic(topic), [ConfigChange(name, value)])
 
 
-@pytest.mark.parametrize("at_creation", [True, False])
-def test_the_first_use_raises_the_data_format_and_a_broker_setting_has_no_effect(monkeypatch, at_creation):
-    earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: VALIDATION_LEVEL - 1}
-    monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
+def test_a_broker_setting_has_no_effect():
     with Stage({VALUES: "true"}) as stage:
-        node = stage.node.broker._node
         stage.create("old")
         stage.write("old", JSON)
-        assert node.image.data_level < VALIDATION_LEVEL
-        if at_creation:
-            stage.create("new", {KEYS: "false"})
-        else:
-            stage.configure("TOPIC", "old", {VALUES: "true"})
-        assert node.image.data_level == VALIDATION_LEVEL
 
 
 @pytest.fixture

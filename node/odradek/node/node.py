@@ -18,7 +18,6 @@ from odradek.node.calls.log_starts import LogStarts
 from odradek.node.cluster.addresses import BrokerAddresses
 from odradek.node.cluster.auto_topics import AutoTopicCreation
 from odradek.node.cluster.broker_endpoints import BrokerEndpoints
-from odradek.node.cluster.data_format import DataFormatUpgrade
 from odradek.node.cluster.directory_reports import DirectoryReports
 from odradek.node.cluster.lease import Lease
 from odradek.node.cluster.lifecycle import BrokerLifecycle
@@ -49,7 +48,6 @@ from odradek.node.history.recorder import HistoryRecorder
 from odradek.node.log_dirs.cleaner import LogCleaner
 from odradek.node.log_dirs.identity import random_uuid
 from odradek.node.log_dirs.moves import LogDirsService
-from odradek.node.metadata.data_levels import DERIVED_EPOCHS_LEVEL, GROUPS_LEVEL
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import BrokerImage, MetadataImage
 from odradek.node.metadata.queue_kinds import has_amqp_queues
@@ -228,8 +226,6 @@ class Node:
                 self.internal_topics.topic(name) if name in INTERNAL_TOPIC_IDS else None
             ),
             may_match=self.access.may_match,
-            stores_history=lambda: self.image.data_level >= GROUPS_LEVEL,
-            derives_epochs=lambda: self.image.data_level >= DERIVED_EPOCHS_LEVEL,
             wake_member=lambda group_id, member_id: self.queues.wake_member(group_id, member_id),
             may_resume=lambda *position: self._log_starts.may_resume(*position),
         )
@@ -281,7 +277,6 @@ class Node:
     def _make_cluster_services(self) -> None:
         """Construct what asks the controller and other brokers on this node's behalf, and shows them to clients."""
         config = self.config
-        self.data_format = DataFormatUpgrade(self.router, self._image)
         self.auto_topics = AutoTopicCreation(self.router, self._node_config)
         self._directory_reports = DirectoryReports(self.node_id, self.broker_epoch, self.router)
         self.producer_id_allocator = ProducerIdAllocator(
@@ -302,7 +297,6 @@ class Node:
         self.authenticator = Authenticator(
             self._node_config,
             self.controller,
-            self.data_format,
             self.current,
             self.wall_ms,
             self.access.audit,
@@ -351,9 +345,7 @@ class Node:
             new_timer=new_timer,
             may_be_replaced=self.service_state.may_be_replaced,
         )
-        self.cleaner = LogCleaner(
-            self.log_dirs, self.replicas, self._node_config, self.data_format.require, self.wall_ms, new_timer
-        )
+        self.cleaner = LogCleaner(self.log_dirs, self.replicas, self._node_config, self.wall_ms, new_timer)
         self.log_moves = LogDirsService(
             self.replicas,
             self.log_dirs,
@@ -417,7 +409,6 @@ class Node:
             router=self.router,
             access=self.access,
             coordinators=self.coordinators,
-            data_format=self.data_format,
             image=self._image,
             current=self.current,
             config=self._node_config,
@@ -499,7 +490,7 @@ class Node:
             from odradek.node.schemas.registry import SchemaRegistry
             from odradek.node.schemas.topic import SchemaTopic
 
-            self.loaded_schemas = SchemaRegistry(SchemaTopic(self.call_ports, self.data_format, self.random))
+            self.loaded_schemas = SchemaRegistry(SchemaTopic(self.call_ports, self.random))
         return self.loaded_schemas
 
     @property

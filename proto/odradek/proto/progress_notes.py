@@ -131,7 +131,7 @@ class ProgressReport:
 
     now_ms: int
     takes_notes: bool
-    """False if a note would raise the cluster's data format."""
+    """False from a node of release 0.6.0 whose cluster has too low a data level for notes."""
     notes: list[ProgressNote]
     standby_topic_count: int = 0
     """How many hidden topics of a standby the cluster has, or 0 if `follow` has no note."""

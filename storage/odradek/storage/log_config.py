@@ -166,9 +166,6 @@ _TOPIC_CONFIGS: Final[tuple[tuple[str, str, str | None, str, str, str], ...]] = 
      " new leader lacks are lost."),
 )  # fmt: skip
 
-#: The topic configs for the validation of schema ids, which need data format 20.
-VALIDATION_CONFIGS: Final = frozenset(name for name, *_ in _TOPIC_CONFIGS if name.startswith("confluent."))
-
 #: The fields of `LogConfig` that are not simply their topic config in snake case.
 FIELD_NAMES: Final = {
     "confluent.key.schema.validation": "validates_keys",
@@ -238,8 +235,6 @@ class LogConfig:
     unclean_leader_election_enable: bool = False
     validates_keys: bool = False
     validates_values: bool = False
-    awaits_arrival_format: bool = False
-    """No topic config: the log would store arrivals, but a node may run a release that does not read them."""
     is_trimmed_by_queue: bool = False
     """No topic config: the log belongs to one queue, which deletes a message soon after it is finished."""
     size_waits_for_queues: bool = False
@@ -250,11 +245,7 @@ class LogConfig:
     @property
     def stores_arrival(self) -> bool:
         """Whether batches get the time of their arrival beside the records' timestamps (`validation/arrival`)."""
-        return (
-            self.queue_enable
-            and self.message_timestamp_type == "CreateTime"
-            and not self.awaits_arrival_format
-        )
+        return self.queue_enable and self.message_timestamp_type == "CreateTime"
 
     @property
     def is_compacted(self) -> bool:

@@ -10,9 +10,6 @@ from tests.sim.amqp.staged_definitions import StagedDefinitions, outcomes, queue
 from tests.sim.amqp.staged_management import WRITABLE, StagedManagementApi
 from tests.sim.settings.stage import Stage
 
-from odradek.node.controller import features
-from odradek.node.metadata.data_levels import DATA_VERSION, RULES_LEVEL
-
 QUORUM = {"default_queue_type": "quorum"}
 SHOP = {"description": "The shop", "tags": ["eu", "live"], **QUORUM}
 SETTING = "odradek.amqp.default.queue.type"
@@ -165,20 +162,3 @@ def test_a_start_loads_each_edit_of_an_entry_once(tmp_path):
         api = StagedManagementApi(stage)
         assert api.ok("GET vhosts/shop")["default_queue_type"] == "classic"
         assert quorum_queues(api, "shop") == ["q"]
-
-
-def test_only_a_choice_raises_the_data_format(monkeypatch):
-    earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: RULES_LEVEL - 1}
-    monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
-    with Stage(WRITABLE) as stage:
-        api = StagedManagementApi(stage)
-        for queue_type in None, "undefined":
-            api.ok("PUT vhosts/shop", {"default_queue_type": queue_type, "description": "", "tags": ""})
-        usual = {"description": "Default virtual host", "tags": [], "default_queue_type": "classic"}
-        definitions = StagedDefinitions(stage)
-        assert outcomes(definitions.load({"vhosts": [{"name": "/", "metadata": usual}]})) == ["skipped"]
-        report = definitions.load({"vhosts": [{"name": name, **QUORUM} for name in "ab"]}, is_dry_run=True)
-        assert ["raises the data format" in item.verdict.note for item in report.items] == [True, False]
-        assert api.node.image.data_level < RULES_LEVEL
-        api.ok("PUT vhosts/shop", QUORUM)
-        assert api.node.image.data_level == RULES_LEVEL

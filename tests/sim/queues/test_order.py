@@ -13,8 +13,6 @@ from tests.sim.settings.stage import Stage
 from tests.support.security.kafka_permissions import AUTHORIZER, acl
 
 from odradek.common.slices import finish
-from odradek.node.controller import features
-from odradek.node.metadata.data_levels import DATA_VERSION, RULES_LEVEL
 from odradek.node.metadata.image import ResourceType
 from odradek.node.queues.consuming import ack_buffer
 from odradek.node.queues.leader import key_reader
@@ -527,17 +525,6 @@ def order(stage, group_id, **fields):
 def test_a_declared_queue_cannot_be_ordered(stage):
     StagedClient(stage).declare("keyless")
     assert "declare an alias of an ordered queue" in order(stage, "amqp.keyless").error_message
-
-
-def test_the_config_raises_the_data_format_unless_it_is_only_validated(monkeypatch):
-    earlier = {**features.BOOTSTRAP_LEVELS, DATA_VERSION: RULES_LEVEL - 1}
-    monkeypatch.setattr(features, "BOOTSTRAP_LEVELS", earlier)
-    with Stage() as stage:
-        node = stage.node.broker.node
-        assert not order(stage, "q", validate_only=True).error_code
-        assert node.image.data_level < RULES_LEVEL
-        assert not order(stage, "q").error_code
-        assert node.image.data_level == RULES_LEVEL
 
 
 @pytest.mark.ci

@@ -46,13 +46,11 @@ def numbers(units):
 class ModernWorld(World):
     """Has the topic t. The group is g. `hidden` has the (principal, topic) pairs that ACLs deny."""
 
-    def __init__(self, settings=(), partitions=4, derives_epochs=True):
+    def __init__(self, settings=(), partitions=4):
         self.cluster, self.hidden = ImageWorld(), set()
         self.cluster.create("t", *[[1]] * partitions)
         self.ports = GroupPorts(
             may_match=lambda principal, host, topic: (principal, topic) not in self.hidden,
-            stores_history=lambda: True,
-            derives_epochs=lambda: derives_epochs,
         )
         self.epochs, self.assigned = {}, {}
         super().__init__(CoordinatorConfig(NodeConfig(AT_ONCE | dict(settings)), self.image))

@@ -28,7 +28,7 @@ def test_every_topic_config_of_kafka_is_there():
 def test_the_table_and_the_class_have_the_same_names_and_defaults():
     names = {field.name for field in fields(LogConfig)}
     field_of = {name: FIELD_NAMES.get(name, name.replace(".", "_")) for name in topic_definitions()}
-    names -= {"awaits_arrival_format", "is_trimmed_by_queue", "clock_ahead_ms"}
+    names -= {"is_trimmed_by_queue", "clock_ahead_ms"}
     names -= {"size_waits_for_queues"}
     assert names == set(field_of.values()) - {"internal_segment_bytes"}
     for name, definition in topic_definitions().items():

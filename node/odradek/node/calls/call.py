@@ -7,7 +7,6 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Final
 
-from odradek.node.cluster.data_format import DataFormatUpgrade
 from odradek.node.config import NodeConfig
 from odradek.node.coordinator.runtime import CoordinatorRuntime
 from odradek.node.metadata.image import MetadataImage
@@ -48,7 +47,6 @@ class CallPorts:
     router: Router
     access: Access
     coordinators: CoordinatorRuntime
-    data_format: DataFormatUpgrade
     image: Callable[[], MetadataImage]
     current: Callable[[], Awaitable[None]]
     config: Callable[[], NodeConfig]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from odradek.node.metadata.data_levels import SCHEMAS_LEVEL
 from odradek.node.metadata.image import MIGRATION_NOTES, RESTORE_ID, MetadataImage
 from odradek.proto.progress_notes import ProgressReport, Task, notes_in
 
@@ -12,8 +11,8 @@ def progress_report(image: MetadataImage, now_ms: int) -> ProgressReport:
     tasks = {note.task for note in notes}
     return ProgressReport(
         now_ms,
-        image.data_level >= SCHEMAS_LEVEL,
-        notes,
+        takes_notes=True,
+        notes=notes,
         standby_topic_count=_hidden_count(image, "standby ") if Task.STANDBY in tasks else 0,
         copy_topic_count=_hidden_count(image, "migrate ") if Task.COPY in tasks else 0,
     )

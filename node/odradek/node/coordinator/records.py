@@ -6,8 +6,7 @@ An entry is a sequence of records that commit together, of one command or of sev
 
 The type is the `key` of the record's class. The body is written by the same codec as Kafka's messages, so a new field
 needs a new version or a tag. A new type or version is written only at a level of a feature that every node supports
-(`metadata/data_levels`). The records of transactions (types 5 to 8) need level 3 of `odradek.data.version`, which
-InitProducerId checks before any is written.
+(`metadata/data_levels`).
 """
 
 from __future__ import annotations

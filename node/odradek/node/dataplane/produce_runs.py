@@ -108,7 +108,6 @@ class ProduceRuns:
         has_room = log.local is not None and log.local.room > 0
         if (
             not (has_room or log.is_ready)
-            or log.config.awaits_arrival_format
             or log.config.validates_keys
             or log.config.validates_values
             or partition.topic == SCHEMAS_TOPIC

@@ -14,7 +14,6 @@ from odradek.common.slices import Steps
 from odradek.node.amqp.errors import AmqpError, ReplyCode
 from odradek.node.amqp.json_forms import FormError, checked_name
 from odradek.node.definitions import unserved
-from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.native import NativeChecker
 from odradek.node.definitions.plan import (
     ClusterConflictError,
@@ -118,25 +117,23 @@ class _ImportRun:
     def __init__(self, scope: ImportScope, contents: Contents) -> None:
         self._scope = scope
         self._contents = contents
-        self._levels = DataLevels(scope)
         self._changing: dict[Section, list[ReportItem]] = {section: [] for section in Section}
         self._is_cluster_silent = False
         self.report = Report()
 
     def _checks(self) -> Mapping[Section, _Check]:
         scope = self._scope
-        levels = self._levels
-        vhosts = VhostChecker(scope, levels)
-        native = NativeChecker(scope, levels)
-        topology = TopologyChecker(scope, levels, vhosts, native)
-        security = SecurityChecker(scope, levels, self._contents, topology)
+        vhosts = VhostChecker(scope)
+        native = NativeChecker(scope)
+        topology = TopologyChecker(scope, vhosts, native)
+        security = SecurityChecker(scope, self._contents, topology)
         return {
             Section.VHOSTS: vhosts.check,
             Section.GLOBAL_PARAMETERS: unserved.check_global_parameter,
             Section.PARAMETERS: unserved.check_parameter,
             Section.TOPICS: native.check_topic,
             Section.NATIVE_QUEUES: native.check_queue,
-            Section.POLICIES: PolicyChecker(scope, levels, self._contents, vhosts).check,
+            Section.POLICIES: PolicyChecker(scope, self._contents, vhosts).check,
             Section.EXCHANGES: topology.check_exchange,
             Section.QUEUES: topology.check_queue,
             Section.BINDINGS: topology.check_binding,
@@ -153,8 +150,8 @@ class _ImportRun:
         from odradek.node.definitions.aws.queues import SqsChecker
         from odradek.node.definitions.aws.topics import SnsChecker
 
-        queues = SqsChecker(self._scope, self._levels, self._contents.entries[Section.SQS_QUEUES])
-        topics = SnsChecker(self._scope, self._levels, queues)
+        queues = SqsChecker(self._scope, self._contents.entries[Section.SQS_QUEUES])
+        topics = SnsChecker(self._scope, queues)
         return {Section.SQS_QUEUES: queues.check, Section.SNS_TOPICS: topics.check}
 
     async def check(self) -> None:
@@ -162,7 +159,7 @@ class _ImportRun:
         checks = self._checks()
         for section in Section:
             for index, entry in enumerate(self._contents.entries[section], 1):
-                verdict = self._levels.announce(await self._verdict_on(entry, checks[section]))
+                verdict = await self._verdict_on(entry, checks[section])
                 item = item_of(section, entry, self._scope.options.vhost, verdict)
                 self.report.add(item)
                 if verdict.change is not None:

@@ -23,7 +23,6 @@ from odradek.node.definitions.plan import (
     ReportItem,
 )
 from odradek.node.definitions.sections import AWS_SECTIONS, Section
-from odradek.node.metadata.data_levels import SCHEMAS_LEVEL
 from odradek.node.metadata.image import MIGRATION_NOTES
 from odradek.node.node import Node
 from odradek.proto.amqp.names import DEFAULT_VHOST, resource_name
@@ -74,7 +73,6 @@ async def store_notes(node: Node, notes: Mapping[str, str]) -> None:
     """Store notes in the cluster's metadata, some at a time. Raises RequestError."""
     names = list(notes)
     for first in range(0, len(names), _NOTES_AT_ONCE):
-        await node.data_format.require_level(SCHEMAS_LEVEL)
         some = names[first : first + _NOTES_AT_ONCE]
         note = RestoreMetadataRequest.Note(names=some, values=[notes[name] for name in some])
         call = ClientCall(node.call_ports, node.router.own, None)

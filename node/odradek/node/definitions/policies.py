@@ -8,8 +8,6 @@ from odradek.node.amqp.policies.client import ClientPolicies
 from odradek.node.amqp.policies.keys import WITHOUT_EFFECT
 from odradek.node.amqp.policies.policy import Policy
 from odradek.node.amqp.policies.ties import Tie
-from odradek.node.cluster.data_format import row_level
-from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.once import left_so, may_replace, was_removed
 from odradek.node.definitions.plan import (
     UNCHANGED,
@@ -32,11 +30,8 @@ from odradek.node.metadata.amqp_policies import POLICIES_MAX
 class PolicyChecker:
     """Compares a file's policies with the cluster's."""
 
-    def __init__(
-        self, scope: ImportScope, levels: DataLevels, contents: Contents, vhosts: VhostChecker
-    ) -> None:
+    def __init__(self, scope: ImportScope, contents: Contents, vhosts: VhostChecker) -> None:
         self._scope = scope
-        self._levels = levels
         self._client = ClientPolicies(scope.node.amqp, scope.context)
         self._first: dict[tuple[str, str], tuple[Policy, str]] = {}
         """Each policy with its place, by its virtual host and name."""
@@ -77,7 +72,6 @@ class PolicyChecker:
             return left_so("it was deleted after an earlier start")
         if self._count >= POLICIES_MAX:
             raise ClusterConflictError(f"a cluster may have {POLICIES_MAX} policies")
-        await self._levels.check(row_level(policy.to_record()))
         self._count += 1
         return to_create(change, _note_on(policy))
 

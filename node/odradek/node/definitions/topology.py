@@ -20,9 +20,7 @@ from odradek.node.amqp.json_forms import FormError, text_of
 from odradek.node.amqp.routing import find_exchange, routing_type
 from odradek.node.amqp.topology import ClientTopology, check_alias, check_same_exchange, check_same_queue
 from odradek.node.amqp.vhosts import NO_STREAMS, QUEUE_TYPE, QUORUM, default_queue_type, with_type
-from odradek.node.cluster.data_format import row_level
 from odradek.node.definitions import for_rabbitmq
-from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.native import QUEUE_FIELDS, NativeChecker
 from odradek.node.definitions.plan import (
     UNCHANGED,
@@ -69,12 +67,9 @@ class _Declared(NamedTuple, Generic[_Row]):
 class TopologyChecker:
     """Compares a file's exchanges, queues and bindings with the cluster's, in this order."""
 
-    def __init__(
-        self, scope: ImportScope, levels: DataLevels, vhosts: VhostChecker, native: NativeChecker
-    ) -> None:
+    def __init__(self, scope: ImportScope, vhosts: VhostChecker, native: NativeChecker) -> None:
         self._scope = scope
         self._image = scope.image
-        self._levels = levels
         self._vhosts = vhosts
         self._native = native
         self._catalog = scope.node.queues.catalog.for_bulk()
@@ -118,7 +113,6 @@ class TopologyChecker:
         if current is not None:
             return self._compare(partial(check_same_exchange, asked, current))
         client.require_alternate(asked)
-        await self._levels.check(row_level(asked))
         self._take_room("exchanges", self._image.amqp_exchanges)
         self.new_exchanges[asked.key] = asked
         return to_create(partial(client.declare_exchange, asked, table, passive=False), _misspellings(entry))
@@ -191,7 +185,6 @@ class TopologyChecker:
             await self._find_target(client, queue)
         elif self._is_name_taken(queue.key):
             raise ClusterConflictError(f"a topic or a group that is no AMQP queue has the name '{queue.key}'")
-        await self._levels.check(row_level(queue))
         self._take_room("queues", self._image.declared_queues)
 
     def _is_name_taken(self, key: str) -> bool:

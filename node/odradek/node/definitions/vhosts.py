@@ -16,8 +16,6 @@ from odradek.node.amqp.vhosts import (
     vhost_from_json,
     vhost_row,
 )
-from odradek.node.cluster.data_format import row_level
-from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.once import left_so, may_replace, was_removed
 from odradek.node.definitions.plan import (
     UNCHANGED,
@@ -42,9 +40,8 @@ _LEFT_OUT: Final = "its metadata, which changes no queue's type, is left out"
 class VhostChecker:
     """Compares the metadata of a file's virtual hosts with the cluster's."""
 
-    def __init__(self, scope: ImportScope, levels: DataLevels) -> None:
+    def __init__(self, scope: ImportScope) -> None:
         self._scope = scope
-        self._levels = levels
         self._client = ClientVhosts(scope.node.amqp, scope.context)
         self._first: dict[str, tuple[AmqpVhostRecord, str]] = {}
         """Each row with its place, by its name."""
@@ -78,9 +75,7 @@ class VhostChecker:
             return UNCHANGED
         if self.other_default_type(asked.name):
             return await self._plan_change(entry, asked, current)
-        # Each export of RabbitMQ describes `/`. No queue depends on that, so it neither blocks nor ends a rollback.
-        if not self._levels.has(row_level(asked)):
-            return skipped(f"{_LEFT_OUT}: run `odradek cluster features upgrade`, and import again")
+        # Each export of RabbitMQ describes `/`. No queue depends on that, so it does not block an import.
         try:
             return await self._plan_change(entry, asked, current)
         except (AmqpError, ClusterConflictError) as refusal:
@@ -100,7 +95,6 @@ class VhostChecker:
             return left_so("its metadata was removed after an earlier start")
         if self._count >= VHOSTS_MAX:
             raise ClusterConflictError(f"a cluster may have metadata for {VHOSTS_MAX} virtual hosts")
-        await self._levels.check(row_level(asked))
         self._count += 1
         return to_create(change)
 

@@ -111,8 +111,7 @@ class RebalanceHistory:
         if not ended.commits.is_deleted:
             group = self._groups[record.group_id]  # it may have another type by now
             group.rebalances = with_rebalance(group.rebalances, record)
-            if self._ports.stores_history():
-                out.records.append(record)
+            out.records.append(record)
 
 
 def rebalances_of(group: AnyGroup, now: MachineContext) -> list[RebalanceRecord]:

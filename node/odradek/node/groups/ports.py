@@ -21,14 +21,10 @@ class RebalanceTotals:
 
 @dataclass(frozen=True, slots=True)
 class GroupPorts:
-    """What the group coordinator asks its node. By default there are no internal topics, ACLs or newer formats."""
+    """What the group coordinator asks its node. By default there are no internal topics or ACLs."""
 
     internal_topic: Callable[[str], TopicImage | None] = lambda name: None
     may_match: Callable[[str, str, str], bool] = lambda principal, host, topic: True
-    stores_history: Callable[[], bool] = lambda: False
-    """Whether all nodes can read a `RebalanceRecord`. Until then the history is only in the leader's memory."""
-    derives_epochs: Callable[[], bool] = lambda: False
-    """Whether all nodes accept a member epoch that no record of the member has (`modern/group`)."""
     wake_member: Callable[[str, str], None] = lambda group_id, member_id: None
     """Asks the node of a share group's member for a heartbeat. That may get lost."""
     may_resume: Callable[[str, bytes, int, int], bool] = lambda topic, topic_id, partition, offset: False

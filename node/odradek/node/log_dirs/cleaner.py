@@ -49,21 +49,19 @@ _QUEUES_AT_ONCE: Final = 2
 class LogCleaner:
     """Periodically finds the logs that are due for compaction and compacts them, like Kafka's LogCleaner.
 
-    It compacts only if `may_write_format` allows the on-disk format of compacted logs. `clock` gives wall-clock ms."""
+    `clock` gives wall-clock ms."""
 
     def __init__(
         self,
         logs: LogDirs,
         replicas: Replicas,
         config: Callable[[], NodeConfig],
-        may_write_format: Callable[[], bool],
         clock: Callable[[], int],
         new_timer: NewTimer,
     ) -> None:
         self._logs = logs
         self._replicas = replicas
         self._config = config
-        self._may_write_format = may_write_format
         self._clock = clock
         self._timer = new_timer(self._on_due)
         self._task: asyncio.Task[None] | None = None
@@ -105,7 +103,7 @@ class LogCleaner:
 
     async def _run(self) -> None:
         due = await slices.run(self._find_due())
-        if due and self._may_write_format():
+        if due:
             for log in due:
                 await self._compact(log)
 

@@ -268,7 +268,7 @@ class PartitionChangesRecord(Message, versions="0", flexible="0+"):
         removing_replicas: list[int] | None = array(int32, "0+", nullable="0+", default=None, tag=4)
         directories: list[bytes] | None = array(uuid, "0+", nullable="0+", default=None, tag=5)
         opening_epoch: int = int32("0+", tag=6)
-        """Unless it is 0, the leader epoch jumps to it. It needs `MOVES_LEVEL`, because older nodes would ignore it."""
+        """Unless it is 0, the leader epoch jumps to it."""
 
     class Partitions(Struct):
         topic_id: bytes = uuid("0+")

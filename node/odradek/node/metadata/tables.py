@@ -108,7 +108,7 @@ class TokenRecord(Message, versions="0", flexible="0+"):
 
 
 class AccessKeyRecord(Message, versions="0", flexible="0+"):
-    """An access key of a SCRAM user, without its secret (`security/authentication/access_keys`). Needs `AWS_LEVEL`."""
+    """An access key of a SCRAM user, without its secret (`security/authentication/access_keys`)."""
 
     key_id: str = string("0+")
     user: str = string("0+")

@@ -108,7 +108,6 @@ class QueueService:
             router=ports.router,
             access=ports.access,
             coordinators=ports.coordinators,
-            data_format=ports.data_format,
             image=ports.image,
             current=ports.current,
             config=ports.config,

@@ -107,7 +107,7 @@ class RegistryState:
             self._ids.setdefault(guid, set()).add(change["id"])
         for version in change.get("deleted", ()):
             self.subjects[subject][version] = self.subjects[subject][version]._replace(is_deleted=True)
-        for version in change.get("undeleted", ()):  # needs data format 21
+        for version in change.get("undeleted", ()):
             self.subjects[subject][version] = self.subjects[subject][version]._replace(is_deleted=False)
         for version in change.get("removed", ()):
             self._remove(self.subjects[subject].pop(version))

@@ -20,10 +20,7 @@ from typing import Final, NamedTuple, TypeVar
 
 from odradek.common.slices import Steps, run
 from odradek.node.calls.call import CallError, CallPorts, check
-from odradek.node.cluster.data_format import DataFormatUpgrade
-from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.topics.default_replicas import safe_replica_count
-from odradek.node.metadata.data_levels import SCHEMAS_LEVEL
 from odradek.node.metadata.image import NO_LEADER, MetadataImage
 from odradek.node.metadata.topic_names import SCHEMAS_CONFIGS
 from odradek.node.requests import one_partition
@@ -76,9 +73,8 @@ class SchemaTopic:
     `state` lags by the time of one Fetch while the topic has a leader, and is empty until it has been read once.
     So what it has can be used at once, but only `read` tells that something does not exist."""
 
-    def __init__(self, ports: CallPorts, data_format: DataFormatUpgrade, random: Random) -> None:
+    def __init__(self, ports: CallPorts, random: Random) -> None:
         self.ports = ports
-        self._data_format = data_format
         self._random = random
         self._context = replace(ports.router.own, client_id=REGISTRY_CLIENT_ID)
         self.state = self._replayed = RegistryState()
@@ -267,10 +263,6 @@ class SchemaTopic:
         check(answer.error_code, answer.error_message)
 
     async def _create(self) -> None:
-        try:
-            await self._data_format.require_level(SCHEMAS_LEVEL)
-        except ControllerError as failure:
-            raise CallError(failure.error, str(failure)) from None
         image, asked = self.ports.image(), CreateTopicsRequest(timeout_ms=_ATTEMPT_MS)
         replicas = max(safe_replica_count(image), self.ports.config().default_replication_factor)
         topic = asked.CreatableTopic(name=SCHEMAS_TOPIC, num_partitions=1, replication_factor=replicas)

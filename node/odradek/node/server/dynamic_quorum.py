@@ -22,7 +22,6 @@ from odradek.node.config import ConfigError
 from odradek.node.config.bootstrap import other_controllers
 from odradek.node.controller.features import KRAFT_VERSION
 from odradek.node.log_dirs.identity import NodeIdentity
-from odradek.node.metadata.data_levels import TABLES_LEVEL
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.tables import ControllerRecord
@@ -206,8 +205,7 @@ class DynamicQuorum:
             quorum.learn({**quorum.peers.learned, **addresses})
             leaders = [addresses[one.leader_id] for one in answers.values() if one.leader_id in addresses]
             return await self._register(leaders[0]) if registers and leaders else None
-        # An upgraded cluster keeps its data format until a new controller comes.
-        if not registers or self._registered is None or image.data_level < TABLES_LEVEL:
+        if not registers or self._registered is None:
             return None
         row = image.controllers.get(self._node_id)
         if row is None or (row.directory_id, row.addresses) != (
@@ -310,6 +308,4 @@ class DynamicQuorum:
         code = ErrorCode(response.error_code)
         if code is ErrorCode.DUPLICATE_VOTER:
             return f"another running node has node.id={self._node_id}"
-        if code is ErrorCode.UNSUPPORTED_VERSION:
-            return "a node of the cluster is down or runs an earlier release"
         return f"the active controller answers {code.name}" if code else None

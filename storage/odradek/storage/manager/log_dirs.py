@@ -130,7 +130,7 @@ class LogDirs:
             log_dir.fail(error)
 
     def enable_journals(self, random_bytes: Callable[[int], bytes]) -> None:
-        """Let small appends become durable through the journals, which releases before data format 7 would ignore."""
+        """Let small appends become durable through the journals."""
         for log_dir in self.dirs:
             log_dir.journal.enable(random_bytes)
 

@@ -10,40 +10,20 @@ are near the arrival.
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Final
 
 from odradek.common.slices import Steps
 from odradek.proto.kafka.compression import DecompressionLimitError
 from odradek.proto.kafka.record_batch import (
     DEFAULT_DECOMPRESSION_LIMIT,
-    HEADER_SIZE,
     BatchHeader,
-    InvalidBatchError,
-    parse_header,
-    record_runs,
 )
 from odradek.proto.kafka.records import RUN_RECORDS, Scan, encode_entries, read_runs
 from odradek.proto.kafka.schema import Buffer
-from odradek.proto.queue_headers import DELAY_MS, TTL_MS
-from odradek.storage.validation.queue_records import may_have_queue_headers
 
 NEAR_MS: Final = 10_000
 """A timestamp so near the arrival stands for it in a record's age. That covers the time in a producer's buffer."""
-_PUNCTUAL_MS: Final = 1_000
 _STEP_BYTES: Final = 256 * 1024
-
-
-def needs_arrival(batch: Buffer, now_ms: int) -> Steps[bool]:
-    """Whether an unchecked batch has a delay or a ttl that would be wrong by over a second without its arrival."""
-    with suppress(InvalidBatchError):  # the validator refuses it
-        if len(batch) > HEADER_SIZE and (parse_header(batch).codec or may_have_queue_headers(batch)):
-            for run in record_runs(batch):
-                off = (one for one in run if abs(one.timestamp - now_ms) > _PUNCTUAL_MS)
-                if any(name in (DELAY_MS, TTL_MS) for one in off for name, _ in one.headers):
-                    return True
-                yield
-    return False
 
 
 def is_near(header: BatchHeader, scan: Scan, now_ms: int) -> bool:

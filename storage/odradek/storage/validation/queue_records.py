@@ -12,7 +12,6 @@ from odradek.proto.queue_headers import (
     DELAY_MS,
     DELIVER_AT,
     PREFIX,
-    TTL_MS,
     QueueHeaderError,
     QueueHeaders,
     parse_queue_headers,
@@ -48,28 +47,24 @@ def checked_runs(
             yield [], False
     else:
         return
-    has_arrival = config.stores_arrival or config.message_timestamp_type == "LogAppendTime"
     previous: Sequence[Header] = ()
     parsed = QueueHeaders()
     is_timed = False
     for run in read_runs(data, batch.record_count, 0, batch.base_timestamp):
         refused = []
-        for index, timestamp, _, _, headers in run:
+        for index, _, _, _, headers in run:
             try:
                 if headers != previous:
                     parsed = parse_queue_headers(headers)
                     previous = headers
                     is_timed |= bool(parsed.delay_ms or parsed.ttl_ms)
-                _check_times(parsed, now_ms if has_arrival else timestamp, config, now_ms)
+                _check_times(parsed, config, now_ms)
             except QueueHeaderError as error:
                 refused.append((index, str(error)))
         yield refused, is_timed
 
 
-def _check_times(parsed: QueueHeaders, timestamp: int, config: LogConfig, now_ms: int) -> None:
-    if timestamp < 0 and (parsed.delay_ms or parsed.ttl_ms):
-        name = DELAY_MS if parsed.delay_ms else TTL_MS
-        raise QueueHeaderError(f"Header {name} counts from the record's timestamp, but the record has none")
+def _check_times(parsed: QueueHeaders, config: LogConfig, now_ms: int) -> None:
     ahead_ms = parsed.delay_ms or (parsed.deliver_at or 0) - now_ms
     if ahead_ms > config.queue_max_delay_ms:
         raise QueueHeaderError(

@@ -23,7 +23,6 @@ from odradek.client.doctor.survey import survey
 from odradek.client.errors import from_reason
 from odradek.client.filling.calls import Calls
 from odradek.client.filling.restore_id import Follower
-from odradek.node.cluster import progress
 from odradek.proto.progress_notes import NOTES_MAX, Task
 from odradek.testing import Broker
 from odradek.v1.backup_service_pb2 import ClusterSnapshot, TopicSnapshot
@@ -79,12 +78,6 @@ async def test_many_locations_do_not_push_out_a_service(calls):
     assert len(notes) == NOTES_MAX
     assert "/service" in {one.subject for one in notes}
     assert all(subject_of(one.subject) == one.subject for one in notes), "`unwatch` takes what is shown"
-
-
-async def test_a_cluster_whose_format_a_note_would_raise_gets_none(calls, monkeypatch):
-    monkeypatch.setattr(progress, "SCHEMAS_LEVEL", 99)
-    await back_up(calls, "/b", 30_000, time_ms=1)
-    assert (await read_report(calls)).notes == []
 
 
 @pytest.mark.parametrize("error", [from_reason("CLUSTER_AUTHORIZATION_FAILED", ""), TimeoutError()])

@@ -3,7 +3,6 @@ import logging
 from tests.support.in_process.modern_world import REBALANCE_MS, SESSION_MS, ModernWorld
 
 from odradek.node.groups.commands import LeaveGroup, LeavingMember
-from odradek.node.groups.ports import GroupPorts
 from odradek.node.groups.shard import GroupShard
 
 
@@ -81,11 +80,3 @@ def test_the_last_five_outlive_the_coordinator():
         world.join("a"), world.beat("a", -1), world.advance(1)
     world.restart()
     assert [one.epoch for one in world.shard.rebalances("g", world.now())] == [5, 6, 7, 8, 9]
-
-
-def test_they_are_not_stored_while_a_node_may_run_an_earlier_release():
-    world = ModernWorld()
-    world.ports = GroupPorts()
-    world.restart()
-    world.classic_group()
-    assert last(world).moved == 4 and not world.shard.stored.groups["g"].rebalances

@@ -6,19 +6,11 @@ from tests.support.security.kafka_permissions import acl
 
 from odradek.common.slices import finish
 from odradek.node.controller.state import MetadataState
-from odradek.node.metadata.data_levels import DATA_VERSION
-from odradek.node.metadata.records import FeatureLevelRecord
 from odradek.node.metadata.tables import AclAction, AclsRecord
 from odradek.node.security.authorization import acls
 from odradek.node.security.authorization.acls import ANY, AclBindingFilter
 
 EVERY = AclBindingFilter(ANY, ANY, None, None, None, ANY, ANY)
-
-
-def world_at(level):
-    world = ImageWorld(())
-    world.commit([FeatureLevelRecord(name=DATA_VERSION, feature_level=level)])
-    return world
 
 
 def restored(state):
@@ -27,9 +19,9 @@ def restored(state):
     return other
 
 
-@pytest.mark.parametrize("raised_at", [0, 50, 100])
-def test_the_table_is_a_set_of_acls_at_every_level_and_in_snapshots(raised_at):
-    random, world, model = Random(raised_at), world_at(4), set()
+@pytest.mark.parametrize("seed", range(3))
+def test_the_table_is_a_set_of_acls_also_in_snapshots(seed):
+    random, world, model = Random(seed), ImageWorld(()), set()
     some = [
         acl(f"{what} TOPIC {name}", f"User:{user}", host)
         for what in ("READ", "!READ")
@@ -37,9 +29,7 @@ def test_the_table_is_a_set_of_acls_at_every_level_and_in_snapshots(raised_at):
         for user in "ab"
         for host in ("*", "::1")
     ]
-    for step in range(100):
-        if step == raised_at:
-            world.commit([FeatureLevelRecord(name=DATA_VERSION, feature_level=6)])
+    for _ in range(100):
         earlier, as_it_was, chosen = world.image, set(model), random.choices(some, k=3)
         if random.random() < 0.5:
             world.run(lambda image, chosen=chosen: acls.create(image, chosen))
@@ -55,7 +45,7 @@ def test_the_table_is_a_set_of_acls_at_every_level_and_in_snapshots(raised_at):
         assert set(world.image.acls) == {one.pattern for one in model}, "no empty row hides the default"
         assert set(finish(acls.find(earlier, EVERY))) == as_it_was
         assert restored(world.state).image.acls == world.image.acls
-        written = [*world.entries[-1] * (step < raised_at), *decode_records(b"".join(world.state.snapshot()))]
+        written = decode_records(b"".join(world.state.snapshot()))
         assert {one.action for one in written if isinstance(one, AclsRecord)} <= {AclAction.REPLACE}
     in_one_entry = ImageWorld(())
     in_one_entry.commit([record for entry in world.entries[1:] for record in entry])
@@ -63,7 +53,7 @@ def test_the_table_is_a_set_of_acls_at_every_level_and_in_snapshots(raised_at):
 
 
 def test_a_change_beside_many_acls_has_few_bytes_and_steps():
-    world, one = world_at(6), acl("READ TOPIC t", "User:new")
+    world, one = ImageWorld(()), acl("READ TOPIC t", "User:new")
     world.run(lambda image: acls.create(image, [acl("READ TOPIC t", f"User:{n}") for n in range(2000)]))
 
     def change(operation, argument):

@@ -80,7 +80,6 @@ def test_age_and_retention_of_records_without_options_count_from_the_arrival(sto
     [
         (QUEUE, {"route": "a"}),
         (LogConfig(), {"delay.ms": 5}),
-        (replace(QUEUE, awaits_arrival_format=True), {"delay.ms": 5}),
     ],
 )
 def test_other_batches_have_no_arrival_even_if_their_producer_claims_one(config, headers):

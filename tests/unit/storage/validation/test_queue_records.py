@@ -56,12 +56,6 @@ def test_times_are_checked(storage, headers, timestamp, refusal):
     assert refusal in result.error_message if refusal else not result.error
 
 
-def test_a_delay_needs_a_timestamp_until_the_log_stores_arrivals(storage):
-    log = storage.open(replace(QUEUE, awaits_arrival_format=True))
-    result = log.append_as_leader(queued({"delay.ms": 5}, timestamp=-1), 0, NOW_MS)
-    assert "odradek.delay.ms counts from the record's timestamp" in result.error_message
-
-
 def test_a_topic_that_sets_timestamps_needs_none_for_a_delay(storage):
     log = storage.open(replace(QUEUE, message_timestamp_type="LogAppendTime"))
     assert not log.append_as_leader(queued({"delay.ms": 5}, timestamp=-1), 0, NOW_MS).error

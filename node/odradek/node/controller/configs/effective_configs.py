@@ -23,7 +23,6 @@ from odradek.node.config.mistakes import refuse_mistake
 from odradek.node.controller.configs.resource_definitions import check_match, client_metrics_definitions
 from odradek.node.controller.configs.tier_configs import check_tier_configs, note_on_local_retention
 from odradek.node.controller.partitions.elections import TopicRules
-from odradek.node.metadata.data_levels import ARRIVAL_LEVEL, DATA_VERSION, SHARE_LEVEL
 from odradek.node.metadata.image import (
     CORDON,
     RESTORE_ID,
@@ -142,8 +141,6 @@ class EffectiveConfigs:
             if len(self._current.log_configs) >= _CACHED_MAX:
                 self._current.log_configs.clear()
             self._current.log_configs[key] = config
-        if config.stores_arrival and image.data_level < ARRIVAL_LEVEL:
-            return replace(config, awaits_arrival_format=True)
         return config
 
     # -- rules and validation for the controller
@@ -156,8 +153,7 @@ class EffectiveConfigs:
 
     def check_topic_configs(self, overrides: Mapping[str, str], image: MetadataImage) -> str | None:
         try:
-            check_tier_configs(image, {}, self.node(image).topic_log_config(overrides))
-            _check_data_format(image, overrides)
+            check_tier_configs({}, self.node(image).topic_log_config(overrides))
             self._warn_of_ignored(ResourceType.TOPIC, overrides)
         except ConfigError as error:
             return str(error)
@@ -188,7 +184,7 @@ class EffectiveConfigs:
         try:
             if resource_type == ResourceType.TOPIC:
                 config = self.node(image).topic_log_config(configs)
-                check_tier_configs(image, image.config(*resource), config)
+                check_tier_configs(image.config(*resource), config)
                 if not _may_follow(image.config(*resource).get(RESTORE_ID), configs.get(RESTORE_ID)):
                     raise ConfigError(
                         f"{RESTORE_ID} can be given only to a new topic, and this one may be in use"
@@ -203,7 +199,6 @@ class EffectiveConfigs:
                 self._of_coordinators(image).check_group(configs)
             else:
                 _check_client_metrics(configs)
-            _check_data_format(image, configs)
             if resource_type != ResourceType.BROKER:
                 self._warn_of_ignored(resource_type, configs)
         except ConfigError as error:
@@ -256,27 +251,6 @@ def _of_queue_topic(config: LogConfig, overrides: Mapping[str, str]) -> LogConfi
     return replace(
         config, size_waits_for_queues=config.retention_bytes >= 0 and "retention.bytes" not in overrides
     )
-
-
-def config_level(name: str) -> int:
-    """Return the level of the data format below which a config of a topic or a group is refused.
-
-    A new config needs the open level. An earlier release refuses each change of a resource with an unknown config, and
-    ignores all configs of such a topic."""
-    if name == "odradek.queue.keep.unfinished":
-        return ARRIVAL_LEVEL
-    if name.startswith(("odradek.queue.", "odradek.share.")):
-        return SHARE_LEVEL
-    return 0
-
-
-def _check_data_format(image: MetadataImage, names: Iterable[str]) -> None:
-    """Refuse a config while a node may run a release that does not know it."""
-    for name in names:
-        level = config_level(name)
-        if image.data_level < level:
-            advice = "upgrade all nodes, and run `odradek cluster features upgrade`"
-            raise ConfigError(f"{name} needs level {level} of {DATA_VERSION}: {advice}")
 
 
 def _fitted_defaults(defaults: LogConfig, overrides: Mapping[str, str]) -> dict[str, str]:

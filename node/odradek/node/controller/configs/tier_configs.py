@@ -9,8 +9,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-from odradek.node.metadata.data_levels import DATA_VERSION, RELEASE_0_6_LEVEL
-from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.tiers import REMOTE_STORAGE_ENABLE, is_tiered
 from odradek.proto.kafka.config_types import ConfigError
 from odradek.storage.log_config import AS_TOTAL_RETENTION, LogConfig
@@ -18,7 +16,7 @@ from odradek.storage.log_config import AS_TOTAL_RETENTION, LogConfig
 _COPY_DISABLE: Final = "remote.log.copy.disable"
 
 
-def check_tier_configs(image: MetadataImage, before: Mapping[str, str], config: LogConfig) -> None:
+def check_tier_configs(before: Mapping[str, str], config: LogConfig) -> None:
     """Raise ConfigError if a topic whose own configs are `before` may not get `config`."""
     if not config.remote_storage_enable:
         if is_tiered(before) and not config.remote_log_delete_on_disable:
@@ -27,11 +25,6 @@ def check_tier_configs(image: MetadataImage, before: Mapping[str, str], config: 
                 f" remote.log.delete.on.disable=true to do that, or {_COPY_DISABLE}=true to stop only the uploads"
             )
         return
-    if image.data_level < RELEASE_0_6_LEVEL:
-        raise ConfigError(
-            f"{REMOTE_STORAGE_ENABLE}=true needs level {RELEASE_0_6_LEVEL} of {DATA_VERSION}:"
-            " upgrade all nodes, and run `odradek cluster features upgrade`"
-        )
     _check_local("retention.ms", config.local_retention_ms, config.retention_ms, config)
     _check_local("retention.bytes", config.local_retention_bytes, config.retention_bytes, config)
 

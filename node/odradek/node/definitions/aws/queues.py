@@ -21,10 +21,8 @@ from odradek.node.aws.sqs.attributes import attribute_texts
 from odradek.node.aws.sqs.lookup import check_not_standby, find_queue
 from odradek.node.aws.sqs.redrive_policies import check_dead_letter_queue, dead_letter_name
 from odradek.node.aws.sqs.tags import check_tags
-from odradek.node.cluster.data_format import row_level
 from odradek.node.definitions.aws.calls import as_refusals, call_of
 from odradek.node.definitions.aws.fields import attributes_of, differing, tags_of
-from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.native_fields import check_known
 from odradek.node.definitions.once import left_so, may_replace
 from odradek.node.definitions.plan import (
@@ -66,9 +64,8 @@ class _SqsEntry(NamedTuple):
 class SqsChecker:
     """Compares a file's SQS queues, which are `entries`, with the cluster's."""
 
-    def __init__(self, scope: ImportScope, levels: DataLevels, entries: Sequence[FileEntry]) -> None:
+    def __init__(self, scope: ImportScope, entries: Sequence[FileEntry]) -> None:
         self._scope = scope
-        self._levels = levels
         self._call = call_of(scope)
         self._entries = entries
         self._first: dict[str, FileEntry] = {}
@@ -86,10 +83,8 @@ class SqsChecker:
                 return repeated(first.place, is_same=first.fields == entry.fields)
             if (current := find_queue(self._scope.image, asked.name)) is not None:
                 return self._compare(entry, asked, current)
-            attributes = merged({}, asked.attributes)
+            merged({}, asked.attributes)  # refuses attributes that contradict each other
             self._check_new(asked)
-        row = new_sqs_queue(asked.name, attributes, asked.tags, self._call.ports.wall_ms())
-        await self._levels.check(row_level(row))
         self._new.add(asked.name)
         return to_create(partial(lifecycle.store_new_queue, self._call, *asked))
 

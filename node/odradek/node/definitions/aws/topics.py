@@ -21,11 +21,9 @@ from odradek.node.aws.sns.errors import INVALID_PARAMETER
 from odradek.node.aws.sns.subscription_attributes import DEFAULTS, dead_letter_queue_of, with_attributes
 from odradek.node.aws.sns.topic_attributes import value_in
 from odradek.node.aws.sqs.lookup import check_not_standby
-from odradek.node.cluster.data_format import row_level
 from odradek.node.definitions.aws.calls import as_refusals, call_of
 from odradek.node.definitions.aws.fields import as_arn, attributes_of, differing, tags_of
 from odradek.node.definitions.aws.queues import SqsChecker
-from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.native_fields import check_known
 from odradek.node.definitions.once import left_so, may_replace
 from odradek.node.definitions.plan import (
@@ -77,9 +75,8 @@ class _TopicPlan:
 class SnsChecker:
     """Compares a file's SNS topics with the cluster's, after `queues` has checked its section."""
 
-    def __init__(self, scope: ImportScope, levels: DataLevels, queues: SqsChecker) -> None:
+    def __init__(self, scope: ImportScope, queues: SqsChecker) -> None:
         self._scope = scope
-        self._levels = levels
         self._queues = queues
         self._call = call_of(scope)
         self._first: dict[str, FileEntry] = {}
@@ -99,7 +96,6 @@ class SnsChecker:
         await slices.run(self._plan_subscriptions(plan, entry.fields.get("subscriptions") or []))
         if current is not None:
             return plan.verdict_on_existing()
-        await self._levels.check(row_level(SnsTopicRecord(name=name)))
         return to_create(plan.apply)
 
     def _plan_topic(self, plan: _TopicPlan, fields: JsonObject, current: SnsTopicRecord | None) -> None:

@@ -25,7 +25,6 @@ from odradek.node.amqp.json_forms import FormError, described, text_of
 from odradek.node.amqp.routing import PREDECLARED
 from odradek.node.calls.call import CallError, check
 from odradek.node.config.listeners import AMQP_LISTENER
-from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.once import left_so, may_narrow, was_removed
 from odradek.node.definitions.plan import (
     UNCHANGED,
@@ -53,7 +52,6 @@ from odradek.node.definitions.security.password_hashes import HashHistory, is_ha
 from odradek.node.definitions.security.patterns import ALL_NAMES, UntranslatableError, matched_by
 from odradek.node.definitions.topology import TopologyChecker
 from odradek.node.gateway.admin.users import set_password
-from odradek.node.metadata.data_levels import SCHEMAS_LEVEL
 from odradek.node.metadata.image import MetadataImage, ResourceType
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authentication.scram import MECHANISMS
@@ -87,11 +85,8 @@ log = logging.getLogger(__name__)
 class SecurityChecker:
     """Compares a file's users, topic permissions and permissions with the cluster's, in this order."""
 
-    def __init__(
-        self, scope: ImportScope, levels: DataLevels, contents: Contents, topology: TopologyChecker
-    ) -> None:
+    def __init__(self, scope: ImportScope, contents: Contents, topology: TopologyChecker) -> None:
         self._scope = scope
-        self._levels = levels
         self._node = scope.node
         self._contents = contents
         self._topology = topology
@@ -159,7 +154,6 @@ class SecurityChecker:
         change = history.acceptance()
         if change is None or verdict.outcome is EntryOutcome.BLOCKING:
             return verdict
-        await self._levels.check(SCHEMAS_LEVEL)  # that of notes
         return verdict._replace(change=change)
 
     async def _check_named_user(self, entry: FileEntry, name: str, password: str) -> EntryVerdict:

@@ -302,9 +302,7 @@ class ModernProtocol(ABC, Generic[G]):
         return True
 
     def _needs_record(self, member: ModernMember, after: MemberAssignment) -> bool:
-        if member.is_classic or not self._ports.derives_epochs():
-            return True
-        return not member.current.differs_only_in_epoch(after)
+        return member.is_classic or not member.current.differs_only_in_epoch(after)
 
     def _extend_session(
         self, group: G, member: ModernMember, settings: GroupSettings, now: MachineContext

@@ -1,4 +1,4 @@
-"""Defines the records that store the state of share partitions in a coordinator shard. They need data format 9."""
+"""Defines the records that store the state of share partitions in a coordinator shard."""
 
 from __future__ import annotations
 

@@ -10,12 +10,10 @@ import weakref
 from typing import Any, Final
 
 from odradek.node.calls.call import CallPorts
-from odradek.node.cluster.data_format import change_level
-from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.node.metadata.tables import TopologyRow
 from odradek.node.queues.catalog.asking import PAUSE_S, TIMEOUT_S, ask
-from odradek.node.queues.errors import ErrorKind, QueueError, refused, unavailable
+from odradek.node.queues.errors import ErrorKind, QueueError, unavailable
 from odradek.node.requests.router import after
 from odradek.proto.kafka.codec import encode
 from odradek.proto.kafka.errors import ErrorCode
@@ -41,11 +39,7 @@ class MetadataChanges:
         """The tables that all brokers are known to have."""
 
     async def change(self, kind: TopologyChange, row: TopologyRow, **fields: Any) -> None:
-        """Raise the data format if the change needs that, make the change, and wait until all live brokers know it."""
-        try:  # a controller of an earlier release would not answer
-            await self._ports.data_format.require_level(change_level(kind, row))
-        except ControllerError as refusal:
-            raise refused(str(refusal)) from None
+        """Make the change, and wait until all live brokers know it."""
         request = ChangeTopologyRequest(change=kind, row=b"".join(encode(row, 0)), **fields)
         response = await ask(self._ports.router, request, lambda whole: whole)
         if response.error_code:

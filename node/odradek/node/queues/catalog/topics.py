@@ -3,20 +3,21 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from odradek.node.calls.call import CallError, ClientCall
 from odradek.node.calls.topic_creation import TopicSpec, create_topic
-from odradek.node.cluster.data_format import LevelError
 from odradek.node.config import ConfigError
 from odradek.node.controller.features import SHARE_VERSION
-from odradek.node.metadata.data_levels import ARRIVAL_LEVEL
 from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
 from odradek.node.queues.catalog.configs import change_configs
 from odradek.node.queues.dead_letters.topic_names import PREFIX_SETTING, dead_letter_prefix
 from odradek.node.queues.state.settings import DEAD_LETTERS_SHARE_VERSION
 from odradek.proto.kafka.config_types import INT64_MAX
 from odradek.proto.kafka.errors import ErrorCode
+
+ANY_TIMESTAMP: Final = {f"message.timestamp.{side}.max.ms": str(INT64_MAX) for side in ("before", "after")}
+"""The configs with which a queue's topic refuses no timestamp. Its delays count from the arrival."""
 
 
 class _NeededTopic(NamedTuple):
@@ -95,14 +96,3 @@ def _replicas_like(image: MetadataImage, topic: TopicImage) -> int:
     hosts = [one.host_id for one in image.brokers.values() if not image.is_cordoned(one.broker_id)]
     most = len(set(hosts)) if len(set(hosts)) > 1 else max(len(hosts), 1)
     return min(len(first.replicas) - len(first.removing_replicas), most)
-
-
-async def timestamp_configs(call: ClientCall) -> dict[str, str]:
-    """Return topic configs with which delays count from the arrival, and no timestamp is refused."""
-    try:  # a delay that needs the level raises it
-        await call.ports.data_format.require_level(
-            ARRIVAL_LEVEL, validate_only=True, deadline_s=call.give_up_s
-        )
-    except LevelError:
-        return {"message.timestamp.type": "LogAppendTime"}
-    return {f"message.timestamp.{side}.max.ms": str(INT64_MAX) for side in ("before", "after")}

@@ -1,4 +1,4 @@
-"""Defines what a share partition stores besides its open records. It needs data format 9."""
+"""Defines what a share partition stores besides its open records."""
 
 from __future__ import annotations
 

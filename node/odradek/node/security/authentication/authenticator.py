@@ -19,7 +19,6 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Final, NoReturn, TypeVar
 
 from odradek.common.rate_limited_log import RateLimitedLog
-from odradek.node.cluster.data_format import DataFormatUpgrade
 from odradek.node.config import NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.security.audit import Audit
@@ -63,7 +62,6 @@ class Authenticator:
         self,
         config: Callable[[], NodeConfig],
         controller: Controller,
-        data_format: DataFormatUpgrade,
         current: Callable[[], Awaitable[None]],
         wall_ms: Callable[[], int],
         audit: Audit,
@@ -74,7 +72,7 @@ class Authenticator:
         self._catch_ups_begun = self._catch_up_done = 0
         self._wall_ms = wall_ms
         self._audit = audit
-        self.users = ScramUsers(self._config, controller, data_format)
+        self.users = ScramUsers(self._config, controller)
         self.deleted_users = DeletedUsers(self.users, controller)
         self.tokens = DelegationTokens(self._config, controller, wall_ms)
         self.open_logins = OpenLogins()

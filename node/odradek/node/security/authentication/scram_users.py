@@ -16,11 +16,9 @@ from typing import Final
 
 from odradek.common.rate_limited_log import RateLimitedLog
 from odradek.common.slices import run
-from odradek.node.cluster.data_format import DataFormatUpgrade
 from odradek.node.config import ConfigError, NodeConfig
 from odradek.node.controller.controller import Controller
 from odradek.node.controller.operations import TIMEOUT_MS, ControllerError
-from odradek.node.metadata.data_levels import SCHEMAS_LEVEL
 from odradek.node.metadata.image import MIGRATION_NOTES
 from odradek.node.metadata.records import ControllerResult
 from odradek.node.metadata.tables import NO_SCRAM_USER, ScramRecord
@@ -55,11 +53,10 @@ class ScramUsers:
     the cluster turns out to have another password. Raft's connections can rewrite the log, so they need more: the
     node's own login, or that of a user whom another controller names as its own when this node asks it."""
 
-    def __init__(self, config: NodeConfig, controller: Controller, data_format: DataFormatUpgrade) -> None:
+    def __init__(self, config: NodeConfig, controller: Controller) -> None:
         """Read the users in the settings. Raises ConfigError if they are malformed."""
         self._config = config
         self._controller = controller
-        self._data_format = data_format
         self._first = _given(config, "odradek.scram.users")
         self._recovered = _given(config, _RECOVERY)
         if not all(one.password for of_user in self._recovered.values() for one in of_user.values()):
@@ -202,7 +199,7 @@ class ScramUsers:
                     await asyncio.sleep(_RETRY_S)
                 if "change" in audit.events:
                     await run(audit.changes(router.own, request, response))
-        if notes and self._controller.image.data_level >= SCHEMAS_LEVEL:  # that of notes
+        if notes:
             note = RestoreMetadataRequest.Note(names=notes, values=["used"] * len(notes))
             noting = RestoreMetadataRequest(migration_notes=[note])
             while error := (await router.send(router.own, noting, after(TIMEOUT_MS / 1000))).error_code:
@@ -244,7 +241,6 @@ class ScramUsers:
     async def write_initial_users(self) -> None:
         """Writes the users of `odradek.scram.users` to the log, unless it has ever had one. Raises ControllerError."""
         if first := [*_rows(self._unstored_first).values()]:
-            await self._data_format.require_tables()
             await self._controller.run(
                 lambda image: ControllerResult([] if image.has_had_scram_users else [*first], None)
             )

@@ -10,8 +10,7 @@ from ipaddress import IPv6Network, ip_network
 from typing import Final, NamedTuple
 
 from odradek.common.slices import Steps
-from odradek.node.metadata.acl_table import NO_ACLS, AclEdits, Rule, record_of, whole_record
-from odradek.node.metadata.data_levels import ACL_CHANGES_LEVEL
+from odradek.node.metadata.acl_table import NO_ACLS, Rule, record_of
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.metadata.records import ControllerResult
 from odradek.node.metadata.tables import AclAction, AclPattern, AclsRecord
@@ -163,12 +162,7 @@ def _records(image: MetadataImage, acls: Sequence[AclBinding], action: AclAction
         yield
     records = []
     for pattern, changed in by_pattern.items():
-        record = yield from record_of(pattern, action, changed)
-        if image.data_level < ACL_CHANGES_LEVEL:
-            edits = AclEdits(image.acls)
-            yield from edits.replay(record)
-            record = yield from whole_record((yield from edits.build()), pattern)
-        records.append(record)
+        records.append((yield from record_of(pattern, action, changed)))
         yield
     return records
 

@@ -13,7 +13,7 @@ class ChangeAccessKeyResponse(Message, key=10037, versions="0", flexible="0+"):
 class ChangeAccessKeyRequest(Request[ChangeAccessKeyResponse], key=10037, versions="0", flexible="0+"):
     """Adds or removes one key. Repeating it changes nothing.
 
-    The sender has checked its client's permissions, and has raised the data format."""
+    The sender has checked its client's permissions."""
 
     key_id: str = string("0+")
     user: str = string("0+")

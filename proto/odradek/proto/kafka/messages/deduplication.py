@@ -32,7 +32,7 @@ class AppendUniqueResponse(Message, key=10035, versions="0", flexible="0+"):
 
 
 class AppendUniqueRequest(Request[AppendUniqueResponse], key=10035, versions="0", flexible="0+"):
-    """Appends those records to a declared queue whose deduplication ids are new. It needs data format 22."""
+    """Appends those records to a declared queue whose deduplication ids are new."""
 
     topic: str = string("0+")
     is_dead: bool = boolean("0+")

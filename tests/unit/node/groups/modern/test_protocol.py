@@ -92,19 +92,6 @@ def test_a_join_writes_no_record_for_members_that_keep_their_partitions():
     assert (world.beat("d").epoch, world.group.state_name, world.group.rebalance) == (6, "Stable", None)
 
 
-def test_each_epoch_is_stored_while_an_earlier_release_may_become_the_coordinator():
-    world = one_each(derives_epochs=False)
-    world.join("e")
-    world.restart()
-    assert keep_alive(world, "a") is None
-    assert [world.beat("a").epoch, world.join("b").epoch, world.beat("c", 5, world.assigned["c"]).epoch] == [
-        6
-    ] * 3
-    assert [world.shard.stored.groups["g"].members[one].current.epoch for one in "abcd"] == [6, 6, 6, 5]
-    world.join("f")
-    assert keep_alive(world, "a") is None
-
-
 def test_no_member_learns_an_epoch_whose_assignment_is_not_committed():
     world = one_each()
     world.hold = True

@@ -173,7 +173,7 @@ async def test_a_forgotten_recovery_setting_does_not_bring_its_password_back(clu
 def test_recovery_needs_a_controller(caplog):
     settings = {"odradek.scram.recovery.users": "SCRAM-SHA-256=[name=admin,password=mine]"}
     config = Mock(is_controller=False, value=settings.get)
-    users = ScramUsers(config, Mock(image=EMPTY_IMAGE), Mock())
+    users = ScramUsers(config, Mock(image=EMPTY_IMAGE))
     assert users.find("admin", SHA256) is None and "counts only on a controller" in caplog.text
 
 

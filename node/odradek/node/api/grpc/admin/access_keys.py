@@ -13,8 +13,6 @@ from odradek.node.api.grpc.arguments import required, short_id
 from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.paging import Paging
 from odradek.node.api.grpc.refusal import check, invalid, refused
-from odradek.node.cluster.data_format import row_level
-from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata.tables import AccessKeyRecord
 from odradek.node.requests.api import Operation, Resource
 from odradek.node.security.authentication import access_keys
@@ -41,10 +39,6 @@ async def create_access_key(call: GrpcCall, request: pb.CreateAccessKeyRequest) 
         message = f"there is no user {user}: a key belongs to a user that `odradek user set` has created"
         raise refused(ErrorCode.RESOURCE_NOT_FOUND, message, name=user)
     key = AccessKeyRecord(key_id=access_keys.new_key_id(), user=user, create_ms=call.node.wall_ms())
-    try:
-        await call.node.data_format.require_level(row_level(key))
-    except ControllerError as failure:
-        raise refused(failure.error, str(failure)) from None
     await _change(call, method, key, is_removed=False)
     return pb.CreateAccessKeyResponse(
         key=message_of(key), secret=access_keys.secret_of(call.node.config, key)

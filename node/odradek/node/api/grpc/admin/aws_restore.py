@@ -5,8 +5,6 @@ A row keeps the users that it names, so a subscription has no more rights than i
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
 from odradek.common.slices import Steps
 from odradek.node.api.grpc.arguments import required, short_id
 from odradek.node.api.grpc.refusal import invalid
@@ -19,48 +17,35 @@ from odradek.node.aws.sns.topics import checked_topic_attributes, with_tags
 from odradek.node.aws.sqs.attribute_rules import merged
 from odradek.node.aws.sqs.lifecycle import checked_attributes
 from odradek.node.aws.sqs.tags import check_tags
-from odradek.node.cluster.data_format import row_level
 from odradek.node.metadata.amqp_tables import DeclaredQueueRecord
-from odradek.node.metadata.data_levels import AWS_LEVEL
 from odradek.node.metadata.sns_tables import SnsSubscriptionRecord, SnsTopicRecord, pack
 from odradek.node.metadata.sqs_queues import new_sqs_queue
-from odradek.node.metadata.tables import Row
 from odradek.proto.aws.names import is_topic_name
 from odradek.proto.kafka.codec import encode_to_bytes
 from odradek.proto.kafka.messages.between_nodes import RestoreMetadataRequest
 from odradek.v1 import backup_service_pb2 as pb
 
 
-class AwsRestore(NamedTuple):
-    """The requests to the controller in their order, and the level of the data format that their rows need."""
+def plan_restore(saved: pb.AwsSnapshot) -> Steps[list[RestoreMetadataRequest]]:
+    """Return the requests to the controller. Subscriptions come last, because they need their topics.
 
-    requests: list[RestoreMetadataRequest]
-    level: int
-
-
-def plan_restore(saved: pb.AwsSnapshot) -> Steps[AwsRestore]:
-    """Subscriptions come last, because they need their topics. Raises StatusError."""
+    Raises StatusError."""
     ends = RestoreMetadataRequest()
     links = RestoreMetadataRequest()
-    levels = {AWS_LEVEL}
-
-    def add(encoded: list[bytes], row: Row) -> None:
-        encoded.append(encode_to_bytes(row, 0))
-        levels.add(row_level(row))
-
     try:
         for queue in saved.queues:
-            add(ends.declared_queues, _queue_row(queue))
+            ends.declared_queues.append(encode_to_bytes(_queue_row(queue), 0))
             yield
         for topic in saved.topics:
-            add(ends.sns_topics, _topic_row(topic))
+            ends.sns_topics.append(encode_to_bytes(_topic_row(topic), 0))
             yield
         for subscription in saved.subscriptions:
-            add(links.sns_subscriptions, (yield from _subscription_row(subscription)))
+            row = yield from _subscription_row(subscription)
+            links.sns_subscriptions.append(encode_to_bytes(row, 0))
             yield
     except (AwsError, InvalidSettingError) as error:
         raise invalid(f"aws: {error}") from None
-    return AwsRestore([ends, links], max(levels))
+    return [ends, links]
 
 
 def _queue_row(saved: pb.SqsQueueSnapshot) -> DeclaredQueueRecord:

@@ -21,15 +21,12 @@ from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.queues.amqp_policies import policy_statuses
 from odradek.node.api.grpc.refusal import check, invalid, refused
 from odradek.node.calls.leader_offsets import Listed, list_offsets, look_up_deadline_s
-from odradek.node.cluster.data_format import row_level
 from odradek.node.controller.configs.configs import ConfigOperation
-from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata.amqp_policies import AmqpPolicyRecord
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, DeclaredQueueRecord
 from odradek.node.metadata.amqp_vhosts import AmqpVhostRecord
-from odradek.node.metadata.data_levels import AMQP_LEVEL, MOVES_LEVEL, SCHEMAS_LEVEL
 from odradek.node.metadata.image import ResourceType
-from odradek.node.metadata.tables import AccessKeyRecord, AmqpRow, ScramRecord
+from odradek.node.metadata.tables import AccessKeyRecord, ScramRecord
 from odradek.node.queues.state.restoring import finish_rest, restored_state
 from odradek.node.queues.state.settings import share_settings
 from odradek.node.requests.api import Operation, Resource
@@ -49,8 +46,6 @@ from odradek.proto.kafka.messages.between_nodes import (
 from odradek.proto.kafka.messages.configs import IncrementalAlterConfigsRequest
 from odradek.proto.kafka.messages.offsets import OffsetCommitRequest
 from odradek.proto.kafka.timestamps import LATEST
-from odradek.proto.schemas import SCHEMAS_TOPIC
-from odradek.proto.standby import StandbyNote
 from odradek.v1 import backup_service_pb2 as pb
 
 
@@ -62,13 +57,6 @@ def _as_node(call: GrpcCall, method: str, **audited: Any) -> GrpcCall:
     if audited:
         access.audit.change(call.context, method, audited, [])
     return GrpcCall(call.node, call.node.router.own, call.deadline_s)
-
-
-async def _require_level(call: GrpcCall, level: int, *, validate_only: bool = False) -> None:
-    try:
-        await call.node.data_format.require_level(level, validate_only=validate_only)
-    except ControllerError as failure:
-        raise refused(failure.error, str(failure)) from None
 
 
 async def get_snapshot(call: GrpcCall, request: pb.GetSnapshotRequest) -> pb.GetSnapshotResponse:
@@ -89,8 +77,6 @@ async def reserve_producer_ids(
 
 async def restore_records(call: GrpcCall, request: pb.RestoreRecordsRequest) -> pb.RestoreRecordsResponse:
     own = _as_node(call, "RestoreRecords")
-    if request.topic == SCHEMAS_TOPIC:
-        await _require_level(call, SCHEMAS_LEVEL)
     asked = AppendRestoredRequest(
         topic=request.topic,
         partition=request.partition,
@@ -111,7 +97,6 @@ async def raise_leader_epochs(
 ) -> pb.RaiseLeaderEpochsResponse:
     own = _as_node(call, "RaiseLeaderEpochs", count=len(request.topics))
     topics = await run(collect(map(_raised_topic, request.topics)))
-    await _require_level(call, MOVES_LEVEL)  # here too, because an older controller does not know the request
     response = await own.send(RaiseEpochsRequest(topics=topics))
     check(response.error_code, response.error_message)
     await _await_brokers(own)
@@ -234,9 +219,6 @@ async def restore_amqp(call: GrpcCall, request: pb.RestoreAmqpRequest) -> pb.Res
         declared_queues=await run(collect(encode_to_bytes(one, 0) for one in declared)),
         amqp_bindings=await run(collect(encode_to_bytes(one, 0) for one in bindings)),
     )
-    all_rows: list[AmqpRow] = [*exchanges, *declared, *bindings, *policies, *vhosts]
-    levels = await run(collect(map(row_level, all_rows)))
-    await _require_level(call, max(levels, default=AMQP_LEVEL))
     await _restore_vhosts(call, vhosts)
     await _restore_policies(call, policies)
     response = await own.send(asked)
@@ -272,9 +254,7 @@ async def restore_aws(call: GrpcCall, request: pb.RestoreAwsRequest) -> pb.Resto
         topics=[one.name[:255] for one in saved.topics],
         subscriptions=len(saved.subscriptions),
     )
-    restore = await run(plan_restore(saved))
-    await _require_level(call, restore.level)
-    for asked in restore.requests:
+    for asked in await run(plan_restore(saved)):
         response = await own.send(asked)
         check(response.error_code, response.error_message)
     return pb.RestoreAwsResponse()
@@ -322,8 +302,6 @@ async def restore_schemas(call: GrpcCall, request: pb.RestoreSchemasRequest) -> 
         named = saved.subjects if request.all_subjects else request.subjects
         ids = [unreadable[one] for one in request.used_ids if one in unreadable]
         subjects = await run(deleted.subjects_to_restore(now, named, ids))
-        if subjects:
-            await _require_level(call, MOVES_LEVEL, validate_only=request.validate_only)
         if subjects and not request.validate_only:
             call.node.access.audit.change(call.context, "RestoreSchemas", {"subjects": sorted(subjects)}, [])
             await deleted.restore(topic, subjects)
@@ -337,8 +315,6 @@ async def restore_schemas(call: GrpcCall, request: pb.RestoreSchemasRequest) -> 
 async def restore_users(call: GrpcCall, request: pb.RestoreUsersRequest) -> pb.RestoreUsersResponse:
     own = _as_node(call, "RestoreUsers", users=[one.name for one in request.users])
     asked = RestoreMetadataRequest(users=await run(collect(map(_restored_user, request.users))))
-    if any(one.access_keys for one in asked.users):
-        await _require_level(call, row_level(AccessKeyRecord()))
     response = await own.send(asked)
     check(response.error_code, response.error_message)
     return pb.RestoreUsersResponse()
@@ -346,9 +322,7 @@ async def restore_users(call: GrpcCall, request: pb.RestoreUsersRequest) -> pb.R
 
 async def restore_commits(call: GrpcCall, request: pb.RestoreCommitsRequest) -> pb.RestoreCommitsResponse:
     own = _as_node(call, "RestoreCommits", count=len(request.commits), replaces=request.replaces)
-    requests = await requests_by_shard(call, request)
-    await _require_level(call, MOVES_LEVEL)
-    await store_commits(own, requests)
+    await store_commits(own, await requests_by_shard(call, request))
     return pb.RestoreCommitsResponse()
 
 
@@ -359,8 +333,6 @@ async def set_migration_notes(
     for name, value in request.notes.items():
         note.names.append(short_id(name, "notes"))
         note.values.append(short_id(value, "notes"))
-    # An earlier release would let clients create topics in a standby.
-    await _require_level(call, MOVES_LEVEL if StandbyNote.FOLLOWING in request.notes else SCHEMAS_LEVEL)
     response = await own.send(RestoreMetadataRequest(migration_notes=[note]))
     check(response.error_code, response.error_message)
     return pb.SetMigrationNotesResponse()

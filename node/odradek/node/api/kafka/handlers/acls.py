@@ -50,10 +50,8 @@ async def create_acls(
     asked = await run(collect(map(_acl, request.creations)))
     faults = await run(collect(map(AclBinding.fault, asked)))
     if valid := [acl for acl, fault in zip(asked, faults, strict=True) if fault is None]:
-        await node.data_format.require_tables()
         await _approve_subscriptions(node)
         await node.controller.run(lambda image: acls.create(image, valid))
-        node.data_format.on_acls_changed(acl.pattern for acl in valid)
     results = collect(CreateAclsResponse.AclCreationResult(**_outcome(fault)) for fault in faults)
     return CreateAclsResponse(results=await run(results))
 
@@ -69,7 +67,6 @@ async def delete_acls(
     matches = await node.controller.run(lambda image: acls.delete(image, valid))
     if matches is None:
         raise ControllerError(ErrorCode.INVALID_REQUEST, f"{_TOO_MANY}: use narrower filters")
-    node.data_format.on_acls_changed(acl.pattern for found in matches for acl in found)
     return await run(_deleted(faults, matches))
 
 

@@ -6,7 +6,6 @@ from functools import partial
 from typing import Final, assert_never
 
 from odradek.common.slices import Steps
-from odradek.node.cluster.data_format import change_level
 from odradek.node.controller.item_error import ItemError
 from odradek.node.controller.queues import amqp_topology, move_tasks, sns_topology
 from odradek.node.metadata.amqp_policies import AmqpPolicyRecord
@@ -61,7 +60,6 @@ async def change(
 
     response = ChangeTopologyResponse()
     row = decode(_ROW_TYPES.get(request.change, DeclaredQueueRecord), 0, request.row)
-    await node.data_format.require_level(change_level(request.change, row))
     is_complete = False
     while not is_complete:
         is_complete = await node.controller.run(operation)

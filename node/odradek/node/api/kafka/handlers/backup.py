@@ -20,7 +20,6 @@ from odradek.node.groups.share.state import ShareStates
 from odradek.node.groups.stored import StoredGroup
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, DeclaredQueueRecord
 from odradek.node.metadata.awaited_topics import AwaitedTopic, awaiting_record
-from odradek.node.metadata.data_levels import AMQP_LEVEL, MOVES_LEVEL
 from odradek.node.metadata.image import MIGRATION_NOTES, MetadataImage
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record
 from odradek.node.metadata.sns_tables import SnsSubscriptionRecord, SnsTopicRecord
@@ -77,8 +76,6 @@ async def append_restored(
 async def raise_epochs(
     node: Node, context: RequestContext, request: RaiseEpochsRequest, version: int
 ) -> RaiseEpochsResponse:
-    await node.data_format.require_level(MOVES_LEVEL)
-
     def change(image: MetadataImage) -> Steps[ControllerResult[RaiseEpochsResponse]]:
         topics = (
             opening_epochs.EpochRaise(one.name, one.restore_id, one.source_epoch) for one in request.topics
@@ -281,10 +278,7 @@ async def restore_metadata(
         keys = await run(collect(decode_exactly(AccessKeyRecord, 0, key) for key in encoded_keys))
     except DecodeError as error:
         raise ControllerError(ErrorCode.INVALID_REQUEST, str(error)) from None
-    await node.data_format.require_tables()  # also for the transactions and gaps in the records that follow
     await node.authenticator.users.write_initial_users()
-    if request.amqp_exchanges or request.declared_queues or request.amqp_bindings:
-        await node.data_format.require_level(AMQP_LEVEL)
 
     def restore(image: MetadataImage) -> Steps[ControllerResult[RestoreMetadataResponse]]:
         count = request.producer_id_count

@@ -38,7 +38,6 @@ from odradek.node.controller.configs.configs import (
 )
 from odradek.node.controller.configs.resource_definitions import client_metrics_definitions
 from odradek.node.controller.topics.default_replicas import topic_defaults
-from odradek.node.metadata.data_levels import RULES_LEVEL, VALIDATION_LEVEL
 from odradek.node.metadata.image import Configs, ResourceType, default_min_insync
 from odradek.node.metadata.inherited_retention import chosen_configs
 from odradek.node.metadata.topic_names import name_error
@@ -67,7 +66,6 @@ from odradek.proto.kafka.messages.configs import (
 )
 from odradek.proto.kafka.schema import Message
 from odradek.proto.queue_configs import BINDINGS, DEAD_LETTER_SUFFIX, DEAD_LETTER_TOPIC, RULES
-from odradek.storage.log_config import VALIDATION_CONFIGS
 
 SHARED_ENTRIES_MAX: Final = 256
 _GROUPS_PER_TURN: Final = 64
@@ -274,19 +272,14 @@ async def alter_configs(
     replaces = isinstance(request, AlterConfigsRequest)
     response = AlterConfigsResponse() if replaces else IncrementalAlterConfigsResponse()
     alterations, results = await slices.run(_alterations(asked_node, context, request, response))
-    if await slices.run(_sets_any(alterations, ResourceType.TOPIC, VALIDATION_CONFIGS)):
-        await node.data_format.require_level(VALIDATION_LEVEL, validate_only=request.validate_only)
-    sets_rules = await slices.run(_sets_any(alterations, ResourceType.GROUP, RULES))
-    sets_dead_letters = await slices.run(_sets_any(alterations, ResourceType.GROUP, (DEAD_LETTER_TOPIC,)))
-    if (sets_rules or sets_dead_letters) and not context.is_node:
+    guarded = (*RULES, DEAD_LETTER_TOPIC)
+    if not context.is_node and await slices.run(_sets_any(alterations, ResourceType.GROUP, guarded)):
         alterations, results = await _without_refused(
             alterations, results, partial(_permitted, node, context)
         )
     if await slices.run(_sets_any(alterations, ResourceType.GROUP, (BINDINGS,))):
         check = partial(_lossless, ClientCall(node.call_ports, context, None), replaces=replaces)
         alterations, results = await _without_refused(alterations, results, check)
-    if sets_rules:
-        await node.data_format.require_level(RULES_LEVEL, validate_only=request.validate_only)
     alter = node.controller.alter_configs if replaces else node.controller.incremental_alter_configs
     outcomes = await alter(alterations, validate_only=request.validate_only)
     await slices.run(_fill_in(results, outcomes))

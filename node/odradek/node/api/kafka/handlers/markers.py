@@ -39,8 +39,6 @@ async def write_txn_markers(
 ) -> WriteTxnMarkersResponse:
     """Write the markers, and respond when they are below the high watermark."""
     response: WriteTxnMarkersResponse = await run(error_response_steps(request, ErrorCode.REQUEST_TIMED_OUT))
-    if not node.data_format.require():
-        return response
     writes = await run(_write_all(node, request, response))
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(_NUMBERED_TIMEOUT_S if request.are_numbered else _TIMEOUT_S):

@@ -48,7 +48,6 @@ from odradek.proto.kafka.produce_frames import FIRST_VERSION, PartitionKey
 from odradek.proto.kafka.record_batch import HEADER_SIZE, parse_header
 from odradek.proto.schemas import SCHEMAS_TOPIC
 from odradek.storage.partition.append_result import AppendResult
-from odradek.storage.validation.arrival import needs_arrival
 from odradek.storage.validation.batch_validator import LARGE_BYTES, Rejected, Validated
 
 _FIRST_WITH_LEADER_HINTS = 10
@@ -255,10 +254,6 @@ class _PendingProduce(Deferred[Outcome]):
         """Append one batch of any kind, with every check and every wait."""
         produces = self._node.produce
         found = yield from produces.find(name, index)
-        if isinstance(found, LocalPartition) and found.log.config.awaits_arrival_format:
-            if records and (yield from needs_arrival(records, produces.clock())):
-                yield from self._node.data_format.try_arrivals()
-            found = yield from produces.find(name, index)
         partition = produces.check(found, topic_id, self._acks)
         if isinstance(partition, AppendResult):
             is_internal = partition.error is found and self._node.internal_topics.has(name, index)

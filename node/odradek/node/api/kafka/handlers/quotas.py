@@ -35,8 +35,6 @@ async def alter(
 ) -> AlterClientQuotasResponse:
     hosts = await slices.run(_new_hosts(node.image.quotas, request))
     unknown = {host for host in hosts if not await addresses_of(host)}
-    if not request.validate_only:
-        await node.data_format.require_tables()
     return await node.controller.run(lambda image: _alter(image.quotas, request, unknown))
 
 

@@ -57,7 +57,6 @@ async def create(
         hmac=node.authenticator.tokens.hmac_of(token.token_id),
         **_principals(token),
     )
-    await node.data_format.require_tables()
     return await node.controller.run(lambda image: ControllerResult([token], response))
 
 

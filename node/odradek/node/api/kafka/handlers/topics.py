@@ -21,7 +21,6 @@ from odradek.node.controller.operations import ControllerError
 from odradek.node.controller.topics import topics as rules
 from odradek.node.controller.topics.topics import NewPartitions, NewTopic, TopicOutcome
 from odradek.node.metadata.awaited_topics import QUEUE_ENABLE
-from odradek.node.metadata.data_levels import VALIDATION_LEVEL
 from odradek.node.metadata.image import RESTORE_ID
 from odradek.node.metadata.topic_names import SCHEMAS_CONFIGS
 from odradek.node.node import Node
@@ -41,7 +40,6 @@ from odradek.proto.kafka.messages.topics import (
 )
 from odradek.proto.kafka.schema import ZERO_UUID
 from odradek.proto.schemas import SCHEMAS_TOPIC
-from odradek.storage.log_config import VALIDATION_CONFIGS
 
 
 class _MutationQuota:
@@ -118,8 +116,6 @@ async def create_topics(
     if mistaken := await _queue_names(node, context, topics):
         reserved += mistaken.values()
         topics = [topic for topic in topics if topic.name not in mistaken]
-    if await slices.run(_has_validation_config(topics)):
-        await node.data_format.require_level(VALIDATION_LEVEL, validate_only=request.validate_only)
     mutations = _MutationQuota(node, context, is_strict=version >= 6)
     if not request.validate_only and (
         left_out := await mutations.charge(
@@ -134,14 +130,6 @@ async def create_topics(
     response = await slices.run(_created(node, outcomes + reserved + mutations.refused, version))
     response.throttle_time_ms = mutations.throttle_ms
     return response
-
-
-def _has_validation_config(topics: list[NewTopic]) -> Steps[bool]:
-    for topic in topics:
-        if not VALIDATION_CONFIGS.isdisjoint(topic.configs):
-            return True
-        yield
-    return False
 
 
 async def _queue_names(

@@ -116,8 +116,6 @@ async def init_producer_id(
         return InitProducerIdResponse(producer_id=producer_id, producer_epoch=0)
     if not 0 < request.transaction_timeout_ms <= node.coordinator_config.transaction_max_timeout_ms:
         return error_response(request, ErrorCode.INVALID_TRANSACTION_TIMEOUT)
-    if not node.data_format.require():
-        return error_response(request, _NOT_YET)
     producer = ProducerIdAndEpoch(max(request.producer_id, -1), max(request.producer_epoch, -1))
     asked = TxnRequest(
         TxnEvent.INIT,

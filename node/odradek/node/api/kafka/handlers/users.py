@@ -80,7 +80,6 @@ def describe(
 async def alter(
     node: Node, context: RequestContext, request: AlterUserScramCredentialsRequest, version: int
 ) -> AlterUserScramCredentialsResponse:
-    await node.data_format.require_tables()
     await node.authenticator.users.write_initial_users()
     response = await node.controller.run(lambda image: _alter(image, request))
     if not all(one.error_code for one in response.results):

@@ -242,7 +242,6 @@ async def update_raft_voter(
         raise ControllerError(ErrorCode.INVALID_REQUEST, "the request names no listener")
     if await _is_taken(node, row):
         raise ControllerError(ErrorCode.DUPLICATE_VOTER, f"another running node has the id {row.node_id}")
-    await node.data_format.require_tables()
 
     def register(image: MetadataImage) -> ControllerResult[UpdateRaftVoterResponse]:
         records: list[Record] = [] if image.controllers.get(row.node_id) == row else [row]

@@ -1,8 +1,6 @@
 import pytest
 from tests.support.security.kafka_permissions import AUTHORIZER, acl, grant
 
-from odradek.node.metadata.data_levels import DATA_VERSION
-from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
 from odradek.node.requests.context import handshake_id_of
 from odradek.node.security.authorization import acls
 from odradek.node.security.authorization.acls import ANY, LITERAL, MATCH, PREFIXED
@@ -111,24 +109,6 @@ async def test_a_request_that_changes_too_many_changes_none(kafka, monkeypatch):
     monkeypatch.setattr(acls, "CHANGES_MAX", len(STORED) - 1)
     (result,) = (await kafka.ask("DELETE_ACLS", filters=[EVERY])).filter_results
     assert result.error_code == ErrorCode.INVALID_REQUEST and len(await described(kafka)) == len(STORED)
-
-
-async def test_many_acls_on_a_resource_raise_the_data_format_once_all_nodes_can(kafka, caplog, monkeypatch):
-    monkeypatch.setattr("odradek.node.cluster.data_format._RETRY_S", 0)
-    level = FeatureLevelRecord(name=DATA_VERSION, feature_level=4)
-    await kafka.node.controller.run(lambda _: ControllerResult([level], None))
-    made = [acl("READ TOPIC t", f"User:{number}") for number in range(102)]
-    await create(kafka, *made[:100])
-    assert kafka.node.data_format._raising is None and kafka.node.image.data_level == 4
-    await kafka.register(2, fenced=True)
-    assert await create(kafka, made[100]) == [(0, None)]
-    await kafka.until(
-        lambda: "all ACLs of its resource until all nodes run this release: Broker 2" in caplog.text
-    )
-    await kafka.ask("UNREGISTER_BROKER", broker_id=2)
-    await create(kafka, made[101])
-    await kafka.until(lambda: kafka.node.image.data_level == 6)
-    assert await described(kafka) == sorted(made)
 
 
 async def test_without_an_authorizer_security_is_disabled(start):

@@ -3,8 +3,6 @@ from tests.unit.node.api.kafka.handlers.responses import error, pick
 
 from odradek.node.config.node_config import ConfigSource, NodeConfig
 from odradek.node.controller.configs.effective_configs import EffectiveConfigs
-from odradek.node.metadata.data_levels import DATA_VERSION
-from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
 
 TOPIC, BROKER, LOGGER, METRICS, GROUP = 2, 4, 8, 16, 32
 QUEUE = "odradek.queue.enable"
@@ -154,28 +152,6 @@ async def test_group_configs_that_kafka_refuses_change_nothing(start):
         (result,) = await alter(kafka, resource(GROUP, "g", config, value))
         assert error(result) == "INVALID_CONFIG" and config in result.error_message
     assert not kafka.node.image.config(GROUP, "g")
-
-
-async def test_configs_of_queues_are_refused_below_their_data_format(kafka):
-    backoff = resource(GROUP, "g", "odradek.share.backoff.ms", "100")
-    assert error(await alter(kafka, backoff)) == ["NONE"]
-    level = FeatureLevelRecord(name=DATA_VERSION, feature_level=8)
-    await kafka.node.controller.run(lambda _: ControllerResult([level], None))
-    await kafka.create("t")
-    for result in await alter(kafka, backoff, resource(TOPIC, "t", QUEUE, "true")):
-        assert (
-            error(result) == "INVALID_CONFIG" and "odradek cluster features upgrade" in result.error_message
-        )
-
-
-async def test_keep_unfinished_is_refused_while_a_node_may_not_know_it(kafka):
-    await kafka.create("t")
-    for number, expected in (9, "INVALID_CONFIG"), (11, "NONE"):
-        level = FeatureLevelRecord(name=DATA_VERSION, feature_level=number)
-        await kafka.node.controller.run(lambda _, level=level: ControllerResult([level], None))
-        assert error(await alter(kafka, resource(TOPIC, "t", "odradek.queue.keep.unfinished", "false"))) == [
-            expected
-        ]
 
 
 async def test_a_topic_may_become_a_queue_and_then_stays_one(kafka):

@@ -69,10 +69,10 @@ async def test_each_invalid_entry_fails_alone(kafka):
 
 
 async def test_a_request_that_fails_as_a_whole_names_its_entities(kafka):
-    async def refuse():
+    async def refuse(operation):
         raise ControllerError(ErrorCode.REQUEST_TIMED_OUT, "no majority")
 
-    kafka.node.data_format.require_tables = refuse
+    kafka.node.controller.run = refuse
     (one,) = (await kafka.ask("ALTER_CLIENT_QUOTAS", entries=[entry(USER, (RATE, 1))])).entries
     assert one.error_code and [(part.entity_type, part.entity_name) for part in one.entity] == USER
 

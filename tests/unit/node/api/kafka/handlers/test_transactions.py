@@ -13,7 +13,6 @@ from tests.unit.node.api.kafka.handlers.responses import error, pick
 
 from odradek.node.api.kafka.handlers import markers, offsets, produce
 from odradek.node.metadata.image import EMPTY_IMAGE
-from odradek.node.metadata.records import ControllerResult, FeatureLevelRecord
 from odradek.node.requests import request_order
 from odradek.node.requests.context import Stamp
 from odradek.node.transactions import shard
@@ -403,24 +402,6 @@ async def test_two_phase_commit_is_refused_with_a_reason(kafka, caplog):
         error(await kafka.ask("INIT_PRODUCER_ID", keep_prepared_txn=True, **fields)) == "UNSUPPORTED_VERSION"
     )
     assert "two-phase commit is not supported" in caplog.text
-
-
-async def test_the_first_transaction_of_an_upgraded_cluster_waits_for_all_nodes(kafka, caplog, monkeypatch):
-    monkeypatch.setattr("odradek.node.cluster.data_format._RETRY_S", 0)
-    names = ["odradek.data.version", "transaction.version"]
-    await kafka.node.controller.run(
-        lambda _: ControllerResult([FeatureLevelRecord(name=name) for name in names], None)
-    )
-    await kafka.register(2, fenced=True)
-    producer = RawProducer(kafka.ask, V1)
-    assert await producer.init() == "COORDINATOR_LOAD_IN_PROGRESS"
-    await kafka.until(lambda: "wait until all nodes run this release: Broker 2" in caplog.text)
-    await kafka.ask("UNREGISTER_BROKER", broker_id=2)
-    producer.retries = 100
-    assert await producer.init() == "NONE"
-    assert [kafka.node.image.features[name] for name in names] == [4, 2]
-    back = [{"feature": names[0], "max_version_level": 0, "upgrade_type": 3}]
-    assert error(await kafka.ask("UPDATE_FEATURES", feature_updates=back)) == "INVALID_UPDATE_VERSION"
 
 
 async def test_internal_topics_are_listed_once_used_and_are_closed(kafka):
