@@ -153,7 +153,7 @@ class SecurityServiceServicer:
         """Creates an access key, with which AWS's SDKs sign requests to SQS and SNS. The key acts as its user, who must have a
         SCRAM password, and is valid until it or the user is deleted. A key for another user needs Alter on the cluster.
         Fails with FAILED_PRECONDITION if the nodes lack `delegation.token.secret.key`, or the caller has logged in with a
-        delegation token. The call raises the feature level `odradek.data.version` to at least 22.
+        delegation token.
         """
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')

@@ -11,7 +11,6 @@ from odradek.node.calls.call import CallError
 from odradek.node.calls.topic_creation import TopicSpec, create_topic
 from odradek.node.controller.features import SHARE_VERSION
 from odradek.node.definitions import native_fields
-from odradek.node.definitions.levels import DataLevels
 from odradek.node.definitions.once import left_so, may_replace
 from odradek.node.definitions.plan import (
     UNCHANGED,
@@ -25,14 +24,13 @@ from odradek.node.definitions.plan import (
     to_update,
 )
 from odradek.node.definitions.sections import Section
-from odradek.node.metadata.data_levels import RULES_LEVEL
 from odradek.node.metadata.image import ResourceType, TopicImage
 from odradek.node.metadata.inherited_retention import chosen_configs
 from odradek.node.queues.catalog import bindings, creation, lookup
 from odradek.node.queues.catalog.spec import QueueSpec, StartEdge
 from odradek.node.requests.api import Operation, Resource
 from odradek.proto.kafka.errors import ErrorCode
-from odradek.proto.queue_configs import BACKOFF, BACKOFF_MAX, DEAD_LETTER_TOPIC, ORDERED, RULES
+from odradek.proto.queue_configs import BACKOFF, BACKOFF_MAX, DEAD_LETTER_TOPIC, ORDERED
 from odradek.proto.queue_options import QUEUE_OPTIONS
 
 _TOPIC_FIELDS: Final = frozenset({"name", "partitions", "replicas", "assign", "config"})
@@ -47,9 +45,8 @@ _METHOD: Final = "ImportDefinitions"
 class NativeChecker:
     """Compares a file's topics and then its native queues with the cluster's."""
 
-    def __init__(self, scope: ImportScope, levels: DataLevels) -> None:
+    def __init__(self, scope: ImportScope) -> None:
         self._scope = scope
-        self._levels = levels
         self._first_topics: dict[str, FileEntry] = {}
         self._first_queues: dict[tuple[str, str], FileEntry] = {}
         """By name and topic, because a queue has an entry for each topic that it reads."""
@@ -140,9 +137,6 @@ class NativeChecker:
         return _differing(asked, own) + [name for name in spec.removed_configs if name in own]
 
     async def _validate_queue(self, spec: QueueSpec) -> None:
-        # A controller of an earlier release would call these settings invalid.
-        if {*spec.configs_of_options, *spec.configs}.intersection(RULES):
-            await self._levels.check(RULES_LEVEL)
         planned = await creation.create_queue(self._scope.new_call(), spec, validate_only=True)
         self.queue_topics.setdefault(spec.name, []).append(planned.topic)
         self._new_topics.update(filter(None, (planned.topic, planned.dead_letter_topic)))

@@ -85,7 +85,7 @@ def _refuse_older_nodes(ranges: Mapping[int, FeatureRange]) -> None:
 
 def _refuse_controller_of_0_6(active_id: int | None, ranges: Mapping[int, FeatureRange], level: int) -> None:
     """Raise ConfigError if the active controller can run at a low level, because it then does not raise it."""
-    if active_id in ranges and ranges[active_id].lowest < LOWEST_LEVEL:
+    if active_id is not None and active_id in ranges and ranges[active_id].lowest < LOWEST_LEVEL:
         raise ConfigError(
             f"this release needs level {LOWEST_LEVEL} of {DATA_VERSION}, but the cluster has level {level}, and its"
             f" active controller, node {active_id}, runs release 0.6.0. {_ADVICE}"

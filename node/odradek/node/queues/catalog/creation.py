@@ -226,7 +226,7 @@ async def _topic_spec(call: ClientCall, spec: QueueSpec, topic: str, group: _Gro
         partition_count = 1  # one partition would refuse messages while the others have room
     configs = spec.topic_configs
     if call.ports.image().topic(topic) is None:
-        configs = {**await topics.timestamp_configs(call), **configs}
+        configs = {**topics.ANY_TIMESTAMP, **configs}
     return TopicSpec(topic, partition_count, spec.replication_factor, configs)
 
 

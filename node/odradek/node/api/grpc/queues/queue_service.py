@@ -28,9 +28,7 @@ from odradek.node.api.grpc.queues.queue_descriptions import (
     no_queue,
 )
 from odradek.node.api.grpc.refusal import StatusError, check, invalid, refused
-from odradek.node.controller.operations import ControllerError
 from odradek.node.metadata import guards
-from odradek.node.metadata.data_levels import ARRIVAL_LEVEL
 from odradek.node.queues.catalog import lookup
 from odradek.node.queues.catalog.native import NativeCatalog
 from odradek.node.queues.catalog.spec import WAITING_STATES, BindingChange, QueueSpec, StartEdge
@@ -302,10 +300,6 @@ async def _change_one(
         if asked is None:
             message = f"{message_id}: queue '{queue}' has no such topic or partition"
             raise refused(ErrorCode.RESOURCE_NOT_FOUND, message, **details)
-        try:  # a leader of an earlier release would bring the message back
-            await call.node.data_format.require_level(ARRIVAL_LEVEL)
-        except ControllerError as failure:
-            raise refused(failure.error, f"{message_id}: {failure}", **details) from None
         asked.action = action
         asked.offset = offset
         asked.copies = copy
