@@ -26,8 +26,8 @@ def secured_stage():
     return listening(CheckedStage(_SETTINGS))
 
 
-def is_earlier_rule_reported(stage):
-    """Whether node 1 tells `odradek doctor` of the rule of 0.4.0, and of the command that ends it."""
+def is_guard_reported(stage):
+    """Whether node 1 tells `odradek doctor` of the guard of its routes, and of the command that ends it."""
     resource = {"resource_type": ResourceType.BROKER, "resource_name": "1"}
     resource["configuration_keys"] = [findings.SETTING]
     (config,) = stage.ask("DESCRIBE_CONFIGS", resources=[resource]).results[0].configs

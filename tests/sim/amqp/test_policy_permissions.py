@@ -4,7 +4,7 @@ from itertools import count
 
 import pytest
 from tests.sim.amqp.policies import StagedPolicies, dead_letters_by_policy
-from tests.sim.amqp.teams import RULE, Teams, secured_stage
+from tests.sim.amqp.teams import Teams, secured_stage
 
 from odradek.node.amqp.errors import AmqpError, ReplyCode
 
@@ -88,15 +88,11 @@ def test_an_author_cannot_write_a_topic_with_the_declarers_permissions(teams, ar
 
 
 @pytest.mark.ci
-@pytest.mark.parametrize("rule", ["exchange", "queue"])
-def test_dead_letters_need_no_permission_of_the_declarer_on_the_policys_destination(teams, rule):
-    teams.stage.configure("BROKER", "", {RULE: rule})
+def test_dead_letters_need_no_permission_of_the_declarer_on_the_policys_destination(teams):
     teams.root.declare("dead")
     teams.grant("ann", *OWNER)
     policies_of(teams, "ann").put("p", "^mail", TTL | dead_letters_by_policy("dead"))
     bob = teams.user("bob", "ALL mail.*")
     bob.declare("mail.in")
     bob.publish("", "mail.in", b"m")
-    taken = teams.take("dead", after_s=1)
-    teams.stage.configure("BROKER", "", {RULE: "exchange"})
-    assert taken == [b"m"]
+    assert teams.take("dead", after_s=1) == [b"m"]

@@ -5,7 +5,7 @@ from functools import partial
 from tests.sim.amqp.celery_tasks import send_task, take_ready
 from tests.sim.amqp.client import PORT
 from tests.sim.amqp.staged import StagedClient
-from tests.sim.amqp.teams import is_earlier_rule_reported
+from tests.sim.amqp.teams import is_guard_reported
 from tests.sim.settings.of_groups import CREATES_DEAD_LETTER_TOPIC, dead_letters
 from tests.sim.settings.of_topics import COMPACT, COMPACTED, SEGMENT_A_BATCH, throttle
 from tests.sim.settings.stage import Effect
@@ -83,10 +83,10 @@ def gets_replicas(stage, name):
     yield not stage.ask("CREATE_TOPICS", topics=[topic], timeout_ms=3000).topics[0].error_code
 
 
-def has_earlier_amqp_rule(stage, name):
-    """`tests/sim/amqp/test_permissions` has the effects on clients."""
+def are_amqp_routes_guarded(stage, name):
+    """`tests/sim/amqp/test_guard` has the effects on clients."""
     yield
-    yield is_earlier_rule_reported(stage)
+    yield is_guard_reported(stage)
 
 
 def delayed_tasks_that_a_worker_gets(stage, name):
@@ -133,7 +133,7 @@ OF_BROKERS = {
     "max.connections": Effect(3, connections, 5, 2),
     "max.connections.per.ip": Effect(3, connections, 5, 2),
     "max.connections.per.ip.overrides": Effect("{client}:3", connections, 5, 2),
-    "odradek.amqp.authorization": Effect("queue", has_earlier_amqp_rule, False, True, file=AUTHORIZER),
+    "odradek.amqp.authorization": Effect("queue", are_amqp_routes_guarded, False, True, file=AUTHORIZER),
     "odradek.amqp.consumer.timeout.ms": Effect(1000, is_silent_consumer_closed, False, True,
         file={"odradek.amqp.listener": f"0.0.0.0:{PORT}"}),
     "odradek.amqp.default.queue.type": Effect("quorum", is_new_queue_quorum, False, True,

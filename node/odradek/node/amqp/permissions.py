@@ -18,14 +18,14 @@ allowed.
 If a policy has chosen the dead-letter exchange, its author takes the place of the declarer, except where the publisher
 names the queue. If it has chosen only the routing key, both count. So neither can use the permissions of the other.
 
-A declarer has the permissions of today, and those that it had at the declaration (but see `earlier_rule`). The same
+A declarer has the permissions of today, and those that it had at the declaration (see also `declarers`). The same
 goes for an author.
 
 Outside a transaction, a subscriber must not close a publisher's channel. So if an optional copy
 (`routing.ReachedQueue`) lacks a permission, the other queues get theirs, and the publisher gets a nack.
 
-With `odradek.amqp.authorization=queue`, the rule of release 0.4.0 applies instead: each queue needs today's permission
-of the publisher, or for dead letters that of the declarer. `controller/queues/amqp_authorization` chooses the rule.
+In a cluster that `metadata/amqp_guard` guards, only the default exchange takes messages to queues, and dead letters
+wait.
 
 Source: RabbitMQ's rabbit_channel.erl, for what it checks.
 """
@@ -39,7 +39,7 @@ from typing import NamedTuple
 from odradek.node.amqp.errors import AmqpError, ReplyCode, named
 from odradek.node.amqp.routing import ReachedQueue
 from odradek.node.calls.call import CallPorts
-from odradek.node.controller.queues.amqp_authorization import AT_EXCHANGE
+from odradek.node.metadata import amqp_guard
 from odradek.node.metadata.amqp_policies import AmqpPolicyRecord
 from odradek.node.metadata.amqp_tables import AmqpExchangeRecord, DeclaredQueueRecord
 from odradek.node.queues.options import options_of, queue_options
@@ -64,9 +64,8 @@ class _RouteSetter(NamedTuple):
     """What it could write when it did so."""
 
 
-def checks_each_queue(ports: CallPorts) -> bool:
-    """Whether the rule of release 0.4.0 applies."""
-    return ports.config().amqp_authorization != AT_EXCHANGE
+def are_routes_guarded(ports: CallPorts) -> bool:
+    return ports.access.is_enabled and amqp_guard.is_guarded(ports.image(), ports.config().amqp_authorization)
 
 
 def permitted_for_message(
@@ -86,16 +85,18 @@ def permitted_for_message(
             queue = ports.image().declared_queues.get(key)
             _require(ports, publisher, named("queue", name, exchange.vhost), queue.topic if queue else key)
         return list(reached), []
-    _require_exchange(ports, publisher, exchange)
-    is_earlier_rule = checks_each_queue(ports)
+    _require(ports, publisher, named("exchange", exchange.name, exchange.vhost), exchange.key)
+    is_guarded = are_routes_guarded(ports)
     permitted = []
     refused = []
     for one in reached:
+        if is_guarded:
+            raise AmqpError(ReplyCode.ACCESS_REFUSED, amqp_guard.REFUSAL)
         try:
-            if one.queue.target_topic or (is_earlier_rule and not _is_generated(one.queue)):
+            if one.queue.target_topic:
                 _require_queue(ports, publisher, one.queue)
         except AmqpError as refusal:
-            if is_earlier_rule or not one.is_optional:
+            if not one.is_optional:
                 raise
             refused.append(RefusedQueue(one, str(refusal)))
         else:
@@ -108,7 +109,9 @@ class DeadLetterPermissions:
     """Decides which queues behind its dead-letter exchange get the dead letters of the queue `source`."""
 
     def __init__(self, ports: CallPorts, source: DeclaredQueueRecord, exchange: AmqpExchangeRecord) -> None:
-        self.declarer = declarer_of(ports, source)
+        self.declarer = replace(
+            ports.router.own, principal=source.principal, client_host=source.client_host, is_node=False
+        )
         self._ports = ports
         self._source = source
         self._exchange = exchange
@@ -158,9 +161,6 @@ class DeadLetterPermissions:
         return bool(permitted)
 
     def _check(self, queue: DeclaredQueueRecord, publisher: RequestContext, has_expired: bool) -> None:
-        if checks_each_queue(self._ports):
-            self._check_by_earlier_rule(queue)
-            return
         if queue.target_topic or self._publisher_names_queue:
             for setter in self._setters:
                 self._require(setter.client, queue)
@@ -172,13 +172,6 @@ class DeadLetterPermissions:
         needed = Resource.TOPIC, Resource.GROUP
         return all(allows(client, Operation.READ, resource, self._source.key) for resource in needed)
 
-    def _check_by_earlier_rule(self, queue: DeclaredQueueRecord) -> None:
-        for setter in self._setters:
-            if self._exchange.name:
-                _require_exchange(self._ports, setter.client, self._exchange)
-            if not (self._exchange.name and _is_generated(queue)):
-                _require_queue(self._ports, setter.client, queue)
-
     def _require(self, client: RequestContext, queue: DeclaredQueueRecord) -> None:
         for setter, grants in self._setters:
             is_setter = (client.principal, client.client_host) == (setter.principal, setter.client_host)
@@ -187,21 +180,8 @@ class DeadLetterPermissions:
         _require_queue(self._ports, client, queue)
 
 
-def declarer_of(ports: CallPorts, queue: DeclaredQueueRecord) -> RequestContext:
-    return replace(ports.router.own, principal=queue.principal, client_host=queue.client_host, is_node=False)
-
-
 def _with_optional_alias(reached: ReachedQueue) -> ReachedQueue:
     return reached._replace(is_optional=True) if reached.queue.target_topic else reached
-
-
-def _is_generated(queue: DeclaredQueueRecord) -> bool:
-    """Whether the node has named a queue, so that no ACL could name it in advance."""
-    return queue.name.startswith("amq.") and not queue.target_topic
-
-
-def _require_exchange(ports: CallPorts, client: RequestContext, exchange: AmqpExchangeRecord) -> None:
-    _require(ports, client, named("exchange", exchange.name, exchange.vhost), exchange.key)
 
 
 def _require_queue(ports: CallPorts, client: RequestContext, queue: DeclaredQueueRecord) -> None:

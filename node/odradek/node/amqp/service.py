@@ -11,8 +11,9 @@ from odradek.common import slices
 from odradek.common.slices import Steps
 from odradek.node.amqp.copies import MessageCopier
 from odradek.node.amqp.dead_lettering import publish_dead
-from odradek.node.amqp.earlier_rule import keep_earlier_rule, note_declarers
+from odradek.node.amqp.declarers import note_declarers
 from odradek.node.amqp.host_clients import HostClients
+from odradek.node.amqp.permissions import are_routes_guarded
 from odradek.node.amqp.publishing import MessageRoute
 from odradek.node.amqp.replies.addresses import ReplyAddresses
 from odradek.node.amqp.revocations.held_tasks import HeldTaskPorts
@@ -20,6 +21,7 @@ from odradek.node.amqp.revocations.led_queues import LedHeldTasks
 from odradek.node.amqp.revocations.memory import RevocationMemory
 from odradek.node.amqp.revocations.spreading import Revocations, may_write
 from odradek.node.amqp.routing import ExchangeRouter
+from odradek.node.metadata import amqp_guard
 from odradek.node.metadata.amqp_tables import DeclaredQueueRecord
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import EMPTY_IMAGE, MetadataImage, ResourceType
@@ -76,9 +78,9 @@ class AmqpService:
     ) -> None:
         if (now := self.ports.image().declared_queue_of(queue.key)) and now.arguments == queue.arguments:
             queue = now  # which may have another declarer or policy
-        if not queue.has_dead_letters:
+        if not queue.has_dead_letters or are_routes_guarded(self.ports):
             for one in dead:
-                one.state.problem = NO_EXCHANGE
+                one.state.problem = amqp_guard.REFUSAL if queue.has_dead_letters else NO_EXCHANGE
             return
         await publish_dead(self.ports, self.router, self.replies, self.queues.writer, queue, dead, this_round)
 
@@ -87,8 +89,6 @@ class AmqpService:
         if self._is_stopped:
             return
         before = delta.before
-        if before is EMPTY_IMAGE:
-            self.spawn(keep_earlier_rule(self.ports, image))
         if before is EMPTY_IMAGE or (ResourceType.BROKER, "") in delta.changed_configs:
             self.spawn(note_declarers(self.ports, self.queues.catalog))
         if delta.changed_brokers:

@@ -24,7 +24,6 @@ from odradek.node.amqp.errors import (
 )
 from odradek.node.amqp.host_clients import REPEATS_MAX, count_repeat
 from odradek.node.amqp.json_forms import as_from_json
-from odradek.node.amqp.permissions import checks_each_queue, declarer_of
 from odradek.node.amqp.routing import find_exchange, routing_type
 from odradek.node.amqp.service import AmqpService
 from odradek.node.amqp.vhosts import with_default_type
@@ -235,24 +234,7 @@ class ClientTopology:
         if current.owner != asked.owner:
             raise self._locked(name)
         check_same_queue(asked, current)
-        if current.has_dead_letters and checks_each_queue(self._ports):
-            await self._replace_declarer(copy(current))
         return current, not exists and not current.target_topic
-
-    async def _replace_declarer(self, queue: DeclaredQueueRecord) -> None:
-        """Have dead letters written as this client if it could create their queue, and its declarer no longer can."""
-        options = queue_options(queue.arguments)
-        if not (options.dead_letter_exchange or options.dead_letter_routing_key):
-            return  # their publishers have chosen any queue that they liked
-        own, allows = self.context, self._ports.access.allows
-        declarer = declarer_of(self._ports, queue)
-        needs = (
-            (Operation.CREATE, Resource.TOPIC, queue.key),
-            (Operation.WRITE, Resource.TOPIC, _dead_letters_key(queue)),
-        )
-        if all(allows(own, *one) for one in needs) and not all(allows(declarer, *one) for one in needs):
-            await self._note_declarer(queue)
-            await self._change("queue.declare", TopologyChange.SET_DECLARER, queue)
 
     async def _note_declarer(self, queue: DeclaredQueueRecord) -> None:
         queue.principal = self.context.principal

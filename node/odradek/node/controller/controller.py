@@ -10,7 +10,6 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
-from functools import partial
 from random import Random
 from typing import Protocol, TypeVar
 
@@ -31,7 +30,7 @@ from odradek.node.controller.operations import (
 from odradek.node.controller.partitions import directories, elections, isr, reassignment
 from odradek.node.controller.partitions.balance import balance_leaders, needs_balance
 from odradek.node.controller.partitions.elections import RulesOf, apply_rules, topics_with_new_rules
-from odradek.node.controller.queues import amqp_authorization, amqp_topology
+from odradek.node.controller.queues import amqp_topology
 from odradek.node.controller.settings import ControllerSettings
 from odradek.node.controller.state import MetadataState
 from odradek.node.controller.topics import topics
@@ -41,6 +40,7 @@ from odradek.node.controller.topics.default_replicas import (
     topic_defaults,
     with_minimum_of_brokers,
 )
+from odradek.node.metadata import amqp_guard
 from odradek.node.metadata.data_levels import LOWEST_LEVEL
 from odradek.node.metadata.delta import MetadataDelta
 from odradek.node.metadata.image import BrokerImage, MetadataImage
@@ -107,6 +107,7 @@ class Controller:
         self._balance_due_ms: int | None = None
         self._balancing: asyncio.Task[None] | None = None
         self._schemas_task: asyncio.Task[None] | None = None
+        self._amqp_task: asyncio.Task[None] | None = None
         self.reported_leader_id: int | None = None
         """The active controller as the voters last reported it, on a broker-only node."""
         self.on_leadership_change: Callable[[], None] = lambda: None
@@ -183,6 +184,7 @@ class Controller:
         self.on_leadership_change()
         if is_leader:
             self.on_elected()
+            self._watch_amqp_guard()
             self._membership.begin()
             self._watch_balance()
             self._watch_schemas()
@@ -393,21 +395,7 @@ class Controller:
             raise ControllerError(
                 ErrorCode.NOT_CONTROLLER, "this controller has not raised the data level yet"
             )
-        return await self._operations.run(partial(self._with_amqp_authorization, operation), timeout_ms)
-
-    def _with_amqp_authorization(
-        self, operation: Operation[R], image: MetadataImage
-    ) -> Steps[ControllerResult[R]]:
-        """Run an operation, and store AMQP's rule for permissions with it if that is due.
-
-        The operation's own records come second, so a value that it stores itself stays."""
-        result = operation(image)
-        if not isinstance(result, ControllerResult):
-            result = yield from result
-        decided = yield from amqp_authorization.decision(
-            image, self.effective_configs.node(image), result.records
-        )
-        return ControllerResult([*decided, *result.records], result.response) if decided else result
+        return await self._operations.run(operation, timeout_ms)
 
     async def _run_or_try(
         self,
@@ -438,10 +426,31 @@ class Controller:
         if delta.changed_topics:
             self._watch_balance()
         self._watch_schemas()
+        self._watch_amqp_guard()
 
     def _count_elections(self, delta: MetadataDelta, image: MetadataImage) -> None:
         if delta.unclean_elections and self.is_active:
             self.unclean_elections += delta.unclean_elections
+
+    def _watch_amqp_guard(self) -> None:
+        is_due = self.image.data_level >= LOWEST_LEVEL and not amqp_guard.is_checked(self.image)
+        if is_due and self.is_active and self._amqp_task is None:
+            self._amqp_task = asyncio.get_running_loop().create_task(self._check_amqp_guard())
+
+    async def _check_amqp_guard(self) -> None:
+        """Decide once whether an upgraded cluster is guarded. After a failure, the next change tries again."""
+
+        def check(image: MetadataImage) -> ControllerResult[None]:
+            return amqp_guard.check_upgraded_cluster(
+                image, self.effective_configs.node(image).amqp_authorization
+            )
+
+        try:
+            await self.run(check)
+        except ControllerError:
+            return
+        finally:
+            self._amqp_task = None
 
     def _watch_schemas(self) -> None:
         if self.is_active and self._schemas_task is None and do_schemas_lag(self.image):

@@ -57,7 +57,7 @@ from odradek.node.metadata.records import (
     UnregisterBrokerRecord,
 )
 from odradek.node.metadata.sns_tables import changed_fifo_sources, updated_subscription_index
-from odradek.node.metadata.tables import TABLES, AclsRecord, Row, is_route
+from odradek.node.metadata.tables import TABLES, AclsRecord, Row
 from odradek.node.metadata.tiers import (
     NO_TIER,
     RemoteStorageRecord,
@@ -205,7 +205,6 @@ class MetadataDelta:
             has_had_scram_users=before.has_had_scram_users or "scram" in self._changed_rows,
             amqp_binding_index=binding_index,
             amqp_ranked_policies=ranked_policies,
-            amqp_route_count=(yield from self._count_routes()),
             sns_subscription_index=subscription_index,
             sns_fifo_sources=(yield from self._build_fifo_sources()),
             remote_storage_url=self.remote_storage_url,
@@ -222,14 +221,6 @@ class MetadataDelta:
         changes = yield from changed_fifo_sources(counts, self.before.sns_subscriptions, rows)
         self.reconfigured_queues += changes
         return (yield from counts.updated_in_steps(changes))
-
-    def _count_routes(self) -> Steps[int]:
-        count = self.before.amqp_route_count
-        for table in "declared_queues", "amqp_exchanges", "amqp_bindings", "amqp_policies":
-            for key, row in self._changed_rows.get(table, {}).items():
-                count += is_route(row) - is_route(getattr(self.before, table).get(key))
-                yield
-        return count
 
     def _build_names(self) -> Steps[tuple[dict[str, TopicImage | None], dict[str, tuple[str, ...] | None]]]:
         """Return the changes to the image's two indexes of topics: by name, and by name with '.' replaced by '_'."""

@@ -1,8 +1,8 @@
 """Says what a request may not do to the topics and groups of queues, the registry, tiered storage and a standby.
 
 Each function returns why a change is refused, or None. The Kafka handlers and the controller call them, so the rules
-hold for gRPC and HTTP too. A gRPC call of several steps also asks before its first step, because the controller or
-the coordinator may run an earlier release.
+hold for gRPC and HTTP too. A gRPC call of several steps also asks before its first step, so that a refusal leaves
+nothing half done.
 
 The rules depend on the change, and not on who asks: `is_node` is also set when a proxy passes on a client's request,
 and is lost when a node sends its own without an Envelope. Only requests for the controller always arrive with their
@@ -18,6 +18,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
+from odradek.node.metadata import amqp_guard
 from odradek.node.metadata.image import MIGRATION_NOTES, ConfigResource, MetadataImage, ResourceType
 from odradek.node.metadata.queue_kinds import kind_of
 from odradek.node.metadata.tiers import REMOTE_STORAGE_ENABLE
@@ -107,6 +108,11 @@ def config_change(
         return Refusal(
             ErrorCode.INVALID_CONFIG, "the settings of the schema registry's topic cannot be changed"
         )
+    if resource == (ResourceType.BROKER, "") and amqp_guard.is_dropped_by(image, changes):
+        message = (
+            f"{amqp_guard.AMQP_AUTHORIZATION}={amqp_guard.GUARDED} cannot be removed: {amqp_guard.REFUSAL}"
+        )
+        return Refusal(ErrorCode.INVALID_CONFIG, message)
     dead_letter_topic = (changes.get(DEAD_LETTER_TOPIC) or "").strip()
     if kind == ResourceType.GROUP and image.is_tiered(dead_letter_topic):
         message = (

@@ -51,6 +51,8 @@ NO_LEADER: Final = -1
 UNASSIGNED_DIRECTORY: Final = bytes(16)
 LOST_DIRECTORY: Final = bytes(15) + b"\x01"
 RESTORE_ID: Final = "internal.restore.id"
+CLUSTER_NOTES: Final = (95, "")
+"""The resource whose configs are the controller's own notes. No request for configs can name its type."""
 MIGRATION_NOTES: Final = (98, "")
 """The resource whose configs are the notes of `odradek migrate` and `definitions/once`.
 
@@ -271,8 +273,6 @@ class MetadataImage:
     amqp_policies: PersistentMap[PolicyKey, AmqpPolicyRecord] = field(default_factory=PersistentMap)
     amqp_ranked_policies: RankedPolicies = field(default_factory=dict)
     amqp_vhosts: PersistentMap[str, AmqpVhostRecord] = field(default_factory=PersistentMap)
-    amqp_route_count: int = 0
-    """The number of rows that are routes (`tables.is_route`)."""
     move_tasks: PersistentMap[str, MoveTasksRecord] = field(default_factory=PersistentMap)
     sns_topics: PersistentMap[str, SnsTopicRecord] = field(default_factory=PersistentMap)
     sns_subscriptions: PersistentMap[SubscriptionKey, SnsSubscriptionRecord] = field(

@@ -22,13 +22,7 @@ from odradek.node.config.listeners import (
     NON_KAFKA_LISTENERS,
     PRIVATE_LISTENERS,
 )
-from odradek.node.controller.queues.amqp_authorization import (
-    AMQP_AUTHORIZATION,
-    AT_EACH_QUEUE,
-    AT_EXCHANGE,
-    UNDECIDED,
-    has_acls_and_routes,
-)
+from odradek.node.metadata import amqp_guard
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.security.authentication import access_keys
 from odradek.proto.kafka.config_types import trim
@@ -83,19 +77,19 @@ def findings(
 
 
 def amqp_findings(config: NodeConfig, image: MetadataImage) -> Iterator[SecurityFinding]:
-    """Yields a finding if AMQP has the rule for permissions of release 0.4.0."""
-    rule = config.amqp_authorization
-    if rule == UNDECIDED and has_acls_and_routes(image):
-        rule = AT_EACH_QUEUE
-    if rule == AT_EACH_QUEUE and config.is_broker and config.value("authorizer.class.name"):
+    """Yields a finding if `amqp_guard` keeps AMQP's exchanges from routing."""
+    setting = config.amqp_authorization
+    has_effect = setting == amqp_guard.GUARDED or (
+        amqp_guard.is_guarded(image, setting) and amqp_guard.has_routes(image)
+    )
+    if has_effect and config.is_broker and config.value("authorizer.class.name"):
         yield SecurityFinding(
-            "permissions", AMQP_AUTHORIZATION,
-            "AMQP keeps the permission rule of release 0.4.0: a publisher needs Write on each bound queue, so a new"
-            " subscriber can stop an exchange's publishers and retries.",
+            "permissions", amqp_guard.AMQP_AUTHORIZATION,
+            "AMQP's exchanges refuse publishers, and dead letters wait. The ACLs may be from release 0.4.0, in which a"
+            " publisher also needed Write on each bound queue.",
             "Check that the publishers of each exchange may reach all queues that are bound to it"
-            " (`odradek queue exchanges`). When all nodes are upgraded, run"
-            f" `odradek config set cluster {AMQP_AUTHORIZATION}={AT_EXCHANGE}`.",
-            "note",
+            f" (`odradek queue exchanges`). Then run `{amqp_guard.COMMAND}`.",
+            "critical",
         )  # fmt: skip
 
 

@@ -42,13 +42,15 @@ def _authorization(snapshot: pb.ClusterSnapshot) -> str:
     return next((values.get(_AUTHORIZATION, "") for values in of_cluster), "")
 
 
-def _opens_queues(source: pb.ClusterSnapshot, target: pb.ClusterSnapshot) -> bool:
-    """Whether the ACLs of a backup have guarded each queue, and those of the cluster will guard only exchanges."""
-    if not source.acls or not target.has_authorizer or _authorization(source) == "exchange":
-        return False
-    if stored := _authorization(target):
-        return stored == "exchange"
-    return bool(target.amqp.bindings) and not target.acls  # the restored ACLs will then decide it
+def _needs_guard(source: pb.ClusterSnapshot) -> bool:
+    """Whether the ACLs of a backup were made for release 0.4.0, which has checked each queue behind an exchange."""
+    return bool(source.acls) and _authorization(source) != "exchange"
+
+
+def _stays_open(target: pb.ClusterSnapshot) -> bool:
+    """Whether a cluster's exchanges are in use, so that a restore must not stop them."""
+    stored = _authorization(target)
+    return stored == "exchange" or (not stored and bool(target.amqp.bindings) and not target.acls)
 
 
 class RestoredAmqp:
@@ -62,7 +64,13 @@ class RestoredAmqp:
         self.rows = pb.AmqpSnapshot()
         self._settings = pb.RestoreSettingsRequest()
         self._target = target.amqp
-        self._opens_queues = _opens_queues(source, target)
+        self._needs_guard = _needs_guard(source) and target.has_authorizer
+        self._stays_open = _stays_open(target)
+        # A cluster with ACLs guards the first routes that are restored, unless it has this setting.
+        self._must_open = bool(target.acls) and not (target.amqp.bindings or _needs_guard(source))
+        if self._stays_open:
+            for one in source.settings:
+                one.values.pop(_AUTHORIZATION, None)
         self._policy_notes: list[str] = []
         chosen = names or {one.name: one.name for one in source.topics}
         settings, own, bound = group_settings(source), queue_topics(source), set()
@@ -174,15 +182,22 @@ class RestoredAmqp:
             if vhosts.get(vhost.name, vhost) != vhost:
                 yield f"the virtual host {vhost.name} keeps its other default queue type, description or tags"
         yield from self._policy_notes
-        if self._opens_queues and self.rows.bindings:
-            yield (
-                "the backup's AMQP publishers needed Write on each bound queue, and here need it only on the exchange:"
-                f" to keep that rule, first run `odradek config set cluster {_AUTHORIZATION}=queue`"
-            )
+        if self._needs_guard and self.rows.bindings:
+            yield self._note_on_guard()
+
+    def _note_on_guard(self) -> str:
+        said = "the backup's AMQP publishers needed Write on each bound queue, and here need it only on the exchange"
+        command = f"odradek config set cluster {_AUTHORIZATION}"
+        if self._stays_open:
+            return f"{said}: to stop all exchanges until you have checked the bindings, first run `{command}=queue`"
+        return f"{said}: exchanges route nothing until you have checked the bindings and run `{command}=exchange`"
 
     async def restore(self, calls: Calls) -> None:
         """Call it when the topics exist, and before their restore ends. Raises OdradekError."""
         rows = [(name, one) for name in _KINDS for one in getattr(self.rows, name)]
+        if rows and self._must_open:
+            setting = pb.ResourceSettings(resource_type=BROKER, values={_AUTHORIZATION: "exchange"})
+            await calls.send(pb.RestoreSettingsRequest(resources=[setting]))
         for first in range(0, len(rows), _ROWS_AT_ONCE):
             request = pb.RestoreAmqpRequest()
             for name, one in rows[first : first + _ROWS_AT_ONCE]:

@@ -95,9 +95,9 @@ ROWS = (
     Row("num.partitions", "INT", "1", ">=1", SUPPORTED,
         doc="Number of partitions of a new topic, unless the client specifies a number."),
     Row("odradek.amqp.authorization", "STRING", "auto", "auto|exchange|queue", SUPPORTED, CLUSTER_WIDE,
-        doc="Whether an AMQP publisher needs the Write permission on its exchange, as in RabbitMQ, or also on each"
-        " queue that its message reaches. Once the cluster has both ACLs and bindings, it replaces `auto` with"
-        " `exchange`, or with `queue` if they come from release 0.4.0."),
+        doc="With `queue` and an authorizer, AMQP's exchanges route nothing until this is set to `exchange`. A cluster"
+        " gets `queue` if it has ACLs and bindings from release 0.4.0, which were made for a stricter rule. `auto`"
+        " acts as `exchange`."),
     Row("odradek.amqp.default.host", "STRING", "127.0.0.1", "nonempty", SUPPORTED,
         doc="Host on which a node listens if it serves AMQP without odradek.amqp.listener being set. The container"
         " image sets 0.0.0.0, because a published port does not reach the container's loopback. If no Kafka"

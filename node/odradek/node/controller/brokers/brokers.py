@@ -36,6 +36,7 @@ from odradek.node.controller.partitions.elections import (
     unclean_if_allowed,
 )
 from odradek.node.controller.topics.default_replicas import note_of_new_cluster
+from odradek.node.metadata import amqp_guard
 from odradek.node.metadata.image import (
     CORDON,
     NO_LEADER,
@@ -148,7 +149,7 @@ def bootstrap_cluster(
     records += [
         FeatureLevelRecord(name=name, feature_level=level) for name, level in sorted(features.items())
     ]
-    records.append(note_of_new_cluster())
+    records += [note_of_new_cluster(), amqp_guard.note_of_check()]
     return ControllerResult(records, cluster_id)
 
 

@@ -17,16 +17,19 @@ from odradek.node.config import NodeConfig
 from odradek.node.controller.partitions.elections import RulesOf, TopicRules
 from odradek.node.controller.partitions.reassignment import NewReassignment, alter_reassignments
 from odradek.node.controller.topics.topics import TopicDefaults
-from odradek.node.metadata.image import BrokerImage, MetadataImage, PartitionImage, ResourceType
+from odradek.node.metadata.image import (
+    CLUSTER_NOTES,
+    BrokerImage,
+    MetadataImage,
+    PartitionImage,
+    ResourceType,
+)
 from odradek.node.metadata.records import ConfigRecord, ControllerResult, Record
 from odradek.proto.schemas import SCHEMAS_TOPIC
 
 _REPLICAS_MAX: Final = 3
 _FACTOR: Final = "default.replication.factor"
 _MIN_IN_SYNC: Final = "min.insync.replicas"
-_NOTES: Final = (95, "")
-"""A config resource that no request can name. It stores for how many hosts the schemas were last replicated, so that
-an operator who lowers the number afterwards is obeyed. An earlier release keeps it without using it."""
 _PLAIN_TOPICS: Final = "plain.topics"
 """The note of a cluster whose plain topics are replicated like its queues (data format 23)."""
 
@@ -41,12 +44,12 @@ def safe_replica_count(image: MetadataImage) -> int:
 
 def note_of_new_cluster() -> ConfigRecord:
     """Return the record with which a cluster begins, so that one rule applies to all its topics."""
-    return ConfigRecord.of(*_NOTES, {_PLAIN_TOPICS: "like queues"})
+    return ConfigRecord.of(*CLUSTER_NOTES, {_PLAIN_TOPICS: "like queues"})
 
 
 def has_one_rule(image: MetadataImage) -> bool:
     """Whether plain topics are replicated like queues."""
-    return _PLAIN_TOPICS in image.config(*_NOTES)
+    return _PLAIN_TOPICS in image.config(*CLUSTER_NOTES)
 
 
 def topic_defaults(image: MetadataImage, config: NodeConfig) -> TopicDefaults:
@@ -131,8 +134,9 @@ def _uncordoned(image: MetadataImage) -> list[BrokerImage]:
 
 
 def _noted_count(image: MetadataImage) -> int:
-    return int(image.config(*_NOTES).get(SCHEMAS_TOPIC, "1"))
+    """Return for how many hosts the schemas were last replicated. An operator may lower their replicas afterwards."""
+    return int(image.config(*CLUSTER_NOTES).get(SCHEMAS_TOPIC, "1"))
 
 
 def _note(count: int) -> ConfigRecord:
-    return ConfigRecord.of(*_NOTES, {SCHEMAS_TOPIC: str(count)})
+    return ConfigRecord.of(*CLUSTER_NOTES, {SCHEMAS_TOPIC: str(count)})

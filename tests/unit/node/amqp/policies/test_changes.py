@@ -120,7 +120,7 @@ def test_after_any_changes_an_old_queue_has_the_row_that_a_new_one_would_get(met
             assert queue == finish(with_policy(metadata.image, queue))
     for name in "pqrs":
         metadata.delete(name)
-    assert metadata.image.amqp_route_count == 2 and not metadata.image.amqp_ranked_policies
+    assert not metadata.image.amqp_ranked_policies
 
 
 def test_a_queue_takes_16_bytes_of_the_entry_whatever_its_arguments_and_a_repeat_none(metadata):

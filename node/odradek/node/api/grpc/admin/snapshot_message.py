@@ -21,6 +21,7 @@ from odradek.node.config.describe import ConfigEntry, cluster_entries, topic_ent
 from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.config.noticed import noticed_values
 from odradek.node.gateway.admin.backup_snapshot import SnapshotParts, read_parts
+from odradek.node.metadata import amqp_guard
 from odradek.node.metadata.image import MIGRATION_NOTES, MetadataImage, ResourceType
 from odradek.node.metadata.inherited_retention import chosen_configs
 from odradek.node.metadata.tiers import NO_TIER
@@ -153,6 +154,8 @@ def _add_settings(own: GrpcCall, snapshot: pb.ClusterSnapshot, image: MetadataIm
     of_cluster = values(one for one in entries if one.name not in (THROTTLE, *throttle.notes))
     if throttle.of_operator:
         of_cluster[THROTTLE] = str(throttle.of_operator)
+    if not amqp_guard.is_guarded(image, config.amqp_authorization) and amqp_guard.has_routes(image):
+        of_cluster[amqp_guard.AMQP_AUTHORIZATION] = amqp_guard.OPEN  # or a restore would guard the routes
     if of_cluster:
         snapshot.settings.add(resource_type=ResourceType.BROKER, values=of_cluster)
     for (kind, name), configs in image.configs.items():

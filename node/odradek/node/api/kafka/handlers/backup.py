@@ -10,7 +10,7 @@ from odradek.common.slices import Steps, collect, run
 from odradek.node.controller import producer_ids
 from odradek.node.controller.item_error import ItemError
 from odradek.node.controller.operations import ControllerError
-from odradek.node.controller.queues import amqp_authorization, sns_topology
+from odradek.node.controller.queues import sns_topology
 from odradek.node.controller.topics import opening_epochs
 from odradek.node.coordinator.runtime import Shard
 from odradek.node.dataplane.restore import RestoredAppend
@@ -18,6 +18,7 @@ from odradek.node.groups.group import SHARE
 from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.groups.stored import StoredGroup
+from odradek.node.metadata import amqp_guard
 from odradek.node.metadata.amqp_tables import AmqpBindingRecord, AmqpExchangeRecord, DeclaredQueueRecord
 from odradek.node.metadata.awaited_topics import AwaitedTopic, awaiting_record
 from odradek.node.metadata.image import MIGRATION_NOTES, MetadataImage
@@ -299,10 +300,7 @@ async def restore_metadata(
             raise ControllerError(ErrorCode.INVALID_REQUEST, str(error)) from None
         for row in rows:
             records.append((yield from _under_its_policy(image, row)))
-        # A backup of a cluster with the rule `exchange` has that setting, which is restored before these rows.
-        records += yield from amqp_authorization.decision(
-            image, node.node_config, records, for_new=amqp_authorization.AT_EACH_QUEUE
-        )
+        records += amqp_guard.guard_for_restore(image, node.node_config.amqp_authorization, records)
         records += producer_ids.reserve(image, count) if count else ()
         return ControllerResult(records, RestoreMetadataResponse(first_producer_id=first))
 
