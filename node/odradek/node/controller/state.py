@@ -36,7 +36,7 @@ from odradek.node.metadata.tables import NO_SCRAM_USER, TABLES
 from odradek.node.metadata.tiers import RemoteStorageRecord, TierRecord
 
 _PARTITIONS_PER_RECORD: Final = 2_000
-"""A snapshot splits larger topics into several records: older releases block the event loop while they replay one."""
+"""A snapshot splits larger topics into several records, so that each one is quick to replay."""
 
 # The cost of replaying the log at a start is counted in bytes of entries. Such a byte takes about 0.4 µs.
 _COST_OF_ENTRY: Final = 100

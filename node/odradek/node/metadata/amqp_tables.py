@@ -53,7 +53,7 @@ class DeclaredQueueRecord(Message, versions="0", flexible="0+"):
     is_removed: bool = boolean("0+")
     declarer_allowed: list[str] = array(string, "0+", tag=0)
     declarer_denied: list[str] = array(string, "0+", tag=1)
-    """The declarer's `WriteGrants` at the declaration. Release 0.4.0 drops them, and then only its ACLs count."""
+    """The declarer's `WriteGrants` at the declaration. Without them, as from release 0.4.0, only its ACLs count."""
     effective_arguments: bytes = octets("0+", tag=2)
     """`arguments` merged with the definition of a policy. Empty if no policy changes them."""
     policy: str = string("0+", tag=3)
@@ -104,7 +104,7 @@ class AmqpBindingRecord(Message, versions="0", flexible="0+"):
     arguments: bytes = octets("0+")
     is_removed: bool = boolean("0+")
     is_of_subscriber: bool = boolean("0+", tag=0)
-    """Whether the client that made it last was no owner of the source. Release 0.4.0 drops this field."""
+    """Whether the client that made it last was no owner of the source. False in a row of release 0.4.0."""
 
     @property
     def key(self) -> BindingKey:

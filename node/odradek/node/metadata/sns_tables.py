@@ -55,7 +55,7 @@ class SnsSubscriptionRecord(Message, versions="0", flexible="0+"):
     """The accepted creators of its queue and its dead-letter queue, as a JSON object by the name of the queue."""
     is_removed: bool = boolean("0+")
     subscriber: str = string("0+", tag=0)
-    """The user that has made or last changed it. Empty for a node, and in an open cluster. Release 0.5.0 drops it."""
+    """The user that has made or last changed it. Empty for a node, in an open cluster, and from release 0.5.0."""
 
     @property
     def key(self) -> SubscriptionKey:

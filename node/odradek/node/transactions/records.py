@@ -33,7 +33,7 @@ class TransactionRecord(Message, key=5, versions="0", flexible="0+"):
     has_timed_out: bool = boolean("0+")
     next_topics: list[TransactionRecord.Topic] = array(Topic, "0+")
     is_first_of_epoch: bool = boolean("0+", tag=0)
-    """Releases before 0.5.0 drop it. A backup then lacks the transaction's commit."""
+    """Records from before release 0.5.0 lack it. A backup then lacks the transaction's commit."""
 
 
 class TransactionTombstone(Message, key=6, versions="0", flexible="0+"):

@@ -152,7 +152,7 @@ class KafkaSession:
     # -- inside
 
     def _may_be_node(self) -> bool:
-        """Whether the peer may be a node. Those of earlier releases send no handshake, only their client id."""
+        """Whether the peer may be a node. One that is not registered here yet has only its client id to show."""
         if self._quotas is None or self._connection is None:
             return False
         return self._quotas.is_node(self._make_context(self._connection, CLIENT_ID))

@@ -4,8 +4,8 @@ The group and the configs are in different Raft logs, and a CreateQueue can come
 get a mark first, and the controller removes them only while they have it. A CreateQueue that finds the mark and no
 group removes them itself, before it sets its own. A refused deletion leaves the mark, as another one may need it.
 
-A coordinator deletes a queue's group only for a request with `deletes_queues`, or if the configs have the mark. That is
-all that a node of release 0.5.0 sends. So a queue that has workers is refused before it gets the mark.
+A coordinator deletes a queue's group only for a request with `deletes_queues`, or if the configs have the mark. So a
+queue that has workers is refused before it gets the mark.
 """
 
 from __future__ import annotations

@@ -45,7 +45,7 @@ KAFKA_TYPES: Final[dict[int, int]] = {
     ACCEPT_AGAIN: ACCEPT,
     PUT_BACK: RELEASE,
 }
-"""The Kafka type that a request names beside each type that Kafka lacks, for leaders of earlier releases."""
+"""The Kafka type that a request names beside each type that Kafka lacks."""
 DAMAGE_RETRY_MS: Final = 30_000
 """How soon damaged records are read again, at the latest. Another replica may lead by then."""
 _RANGES_MAX: Final = 25_000
