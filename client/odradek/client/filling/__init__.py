@@ -8,4 +8,11 @@ A restore, a migration and a standby all take these steps:
 4. `opening` lets clients use all the topics at once, in leader `epochs` above the source's.
 
 Every step may be repeated. `calls` reaches the nodes, and `node_settings` compares those of both clusters.
+
+On the nodes, `dataplane/restore` appends the batches with their original offsets. `groups/restoring` and
+`queues/state/restoring` restore the progress of groups and queues. `transactions/copied_commits` stores the commits
+that the copy has whole, for producers that repeat them. `controller/topics/opening_epochs` raises the leader epochs.
+
+A standby's topics stay hidden until its promotion, and a migration's until `odradek migrate finish` has compared the
+two clusters.
 """

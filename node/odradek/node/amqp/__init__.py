@@ -1,19 +1,31 @@
 """AMQP's queues and exchanges, on topics and share groups. `api/amqp` speaks the protocol.
 
-Start at `service`, which holds the parts. A queue is a topic of one partition with one share group.
+Start at `service`, which holds the parts. A queue is a topic of one partition with one share group. Exchanges and
+bindings are part of the metadata.
+
+The path of a message:
+
+1. `api/amqp/publisher` assembles the message from its frames.
+2. `amqp/routing` finds the matching queues with `amqp/matchers`, or with `consistent_hash` for an exchange of that
+   type. `amqp/permissions` checks them, and `amqp/copies` makes a record for each, in the format of `amqp/messages`.
+3. `queues/publishing/writer` hands the records to the queues' leaders. The publisher gets its confirmation when all are
+   stored.
+4. `queues/consuming/subscription` is one member of the queue's group, and fetches for each `consumer` on this node.
+   `api/amqp/deliveries` sends the messages to the consumers.
+5. On the leader, `queues/upkeep/declared` expires messages and deletes finished ones.
+6. If finished messages lie behind an unfinished one, `queues/upkeep/compaction` lists what must stay. Each replica then
+   rewrites its segments with `storage/compaction/finished`.
+
+The other parts:
 
 * Declarations: `topology` has the rules, `arguments` reads what a client asks for, and `queues` talks to the
   controller, the leader and the coordinator of a queue.
-* Publishing: `routing` finds the queues, `permissions` checks them, and `copies` makes a record for each, in the
-  format of `messages`. `queues/publishing` stores the records.
-  `matchers` finds the bindings that a message matches, and `consistent_hash` does so for an exchange of that type.
-* Consuming: each `consumer` of a node gets its messages from that node's one `subscription` of the queue.
 * Arguments for many queues at once, which can change: `policies`.
 * A virtual host's description, tags and default queue type: `vhosts`. `vhost_access` guards them and policies.
 * Direct reply-to, which needs no queue: `replies`.
 * Celery's delayed tasks: `messages` holds them, and `revocations` ends that for a revoked one.
 * The order between a program's connections, which may end at different processes: `host_clients`.
-* Without a client: `dead_lettering`, and `queues/upkeep`.
+* Dead letters: `dead_lettering`.
 
 docs/reference/amqp.md has the main differences from RabbitMQ 4.2. These are the smaller ones:
 

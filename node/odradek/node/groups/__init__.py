@@ -1,6 +1,26 @@
 """Implements the group coordinator as a pure state machine: groups of all types, and their committed offsets.
 
-Start with `shard`. The rebalance protocols are in `classic`, and in `modern` with `consumer` and `streams`.
+Start with `shard`. The rebalance protocols are in `modern`, with `consumer` and `streams`, and in `classic`, Kafka's
+older one, in which one of the members computes the assignment.
+
+The path of a rebalance:
+
+1. A new consumer sends ConsumerGroupHeartbeat to its coordinator. For a gRPC client, `gateway/consume` sends this
+   request.
+2. `coordinator/runtime` finds the group's shard, and calls the state machine in `groups/shard`.
+3. `groups/modern/protocol` adds the member. An algorithm from `groups/assignors` computes which partitions each member
+   should have.
+4. With each heartbeat, `groups/modern/group` brings the sender's partitions closer to that assignment. A member gets a
+   partition only after the previous owner has given it up. Each response waits until Raft has committed the change.
+5. When all members have their partitions, `groups/history` records the rebalance's cause and duration.
+
+The path of an offset commit:
+
+1. `api/kafka/handlers/offsets` finds the request's topics. A small commit at its coordinator takes the fast path there,
+   past the router. One that a broker forwards to a separate controller does not.
+2. `groups/offsets` checks the member, extends its session, and makes a record.
+3. `coordinator/runtime` puts the records of all commands of this event loop iteration into one Raft entry.
+4. Once that is committed, `groups/stored` applies it on each controller, and the clients get their responses.
 
 docs/use/groups.md has the main differences from Kafka 4.4. These are the smaller ones:
 

@@ -8,11 +8,14 @@ The path of one request:
 
 1. `connection` reads it from the socket, and `parsing` makes an `HttpRequest` of `messages` of it.
 2. `screening` refuses web pages and other AWS services before the body is read.
-3. `request` has `admission` identify the client by its `signature`, finds the action, and runs it. `throttle` keeps
-   the client within its quotas, and `auditing` logs changes. `base_urls` says how the response's URLs begin.
+3. `request` has `admission` identify the client by its `signature`, and finds the action in `aws/sqs/actions` or
+   `aws/sns/actions`. `throttle` keeps the client within its quotas, and `auditing` logs changes. `base_urls` says how
+   the response's URLs begin.
 4. `json_text` or `forms` parses the body into a *document*: plain lists and dicts, as JSON has them. `reading` checks
-   the document against the action's shape, whose `layout` is derived from its annotations.
-5. `replies` makes the response, with `json_text` or `xml_text`.
+   the document against the action's shape, whose `layout` is derived from its annotations, and makes the dataclass
+   that the action takes.
+5. The action checks `aws/permissions`, and calls `queues`. It is cancelled if its client disconnects.
+6. `replies` makes the response from its result or its error, with `json_text` or `xml_text`.
 
 As at AWS, a parameter that the action does not know is ignored, so that newer SDKs work. These differ from AWS:
 
