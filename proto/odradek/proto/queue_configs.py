@@ -5,7 +5,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final, NamedTuple
+from typing import Final
 
 from odradek.proto.amqp.names import PREFIXES as AMQP_PREFIXES
 from odradek.proto.aws.names import QUEUE_PREFIX as SQS_PREFIX
@@ -52,23 +52,6 @@ def is_queue(own: Mapping[str, str]) -> bool:
 def keeps_dead_letters(topic: str, own: Mapping[str, str]) -> bool:
     """Whether a topic with the configs `own` is the dead-letter topic of a queue or of a consumer group."""
     return topic.endswith(DEAD_LETTER_SUFFIX) or own.get(DEAD_LETTER_ENABLE, "").strip().lower() == "true"
-
-
-class RuleConfigs(NamedTuple):
-    """The changes of a queue's configs that its order and its length limits need."""
-
-    turned_on: dict[str, str]
-    turned_off: list[str]
-    """Configs to remove. Storing their defaults would need a data format that a queue without rules does not."""
-
-
-def rule_configs(*, ordered: bool | None, max_length: int | None, max_bytes: int | None) -> RuleConfigs:
-    """Translate the rules of a CreateQueue call. None leaves a rule as it is, and False or 0 turns it off."""
-    asked = {ORDERED: ordered, MAX_MESSAGES: max_length, MAX_BYTES: max_bytes}
-    return RuleConfigs(
-        turned_on={name: str(value).lower() for name, value in asked.items() if value},
-        turned_off=[name for name, value in asked.items() if value is not None and not value],
-    )
 
 
 def has_limit(own: Mapping[str, str]) -> bool:

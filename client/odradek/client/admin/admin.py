@@ -22,7 +22,7 @@ from odradek.client.admin.messages import (
     resource_message,
 )
 from odradek.client.admin.offset_lookup import ask_leaders
-from odradek.client.admin.queue_rules import checked_rules
+from odradek.client.admin.queue_rules import check_rules
 from odradek.client.aws_descriptions import SnsTopic, sns_topics_of
 from odradek.client.connection.admin_calls import AdminTransport
 from odradek.client.connection.cluster import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS, ClusterConnection
@@ -389,7 +389,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
             raise TypeError("bindings must be a list of patterns, not one str")
         if start not in (None, "earliest", "latest"):
             raise ValueError(f"start {start!r}: allowed are earliest, latest")
-        checked_rules(ordered=ordered, max_length=max_length, max_bytes=max_bytes)
+        check_rules(ordered=ordered, max_length=max_length, max_bytes=max_bytes)
         request = queue_pb.CreateQueueRequest(
             queue=name,
             topic=topic,

@@ -43,7 +43,7 @@ from functools import partial
 from random import Random
 from typing import Any, Final, TypeAlias, TypedDict, Unpack
 
-from odradek.client.admin.queue_rules import checked_rules
+from odradek.client.admin.queue_rules import check_rules
 from odradek.client.patterns.argument_checks import (
     check_function,
     check_like,
@@ -315,14 +315,12 @@ def _plan_of(queue: str, topic: str | None, group_id: str | None, settings: Work
 
 
 def _check_rules(queue: str | None, group_id: str | None, settings: WorkQueueSettings) -> None:
-    rules = checked_rules(
-        ordered=settings.get("ordered"),
-        max_length=settings.get("max_length"),
-        max_bytes=settings.get("max_bytes"),
-    )
-    if rules.turned_on and queue is None:
+    ordered = settings.get("ordered")
+    max_length, max_bytes = settings.get("max_length"), settings.get("max_bytes")
+    check_rules(ordered=ordered, max_length=max_length, max_bytes=max_bytes)
+    if (ordered or max_length or max_bytes) and queue is None:
         raise ValueError("ordered, max_length and max_bytes are rules of a queue: pass queue=")
-    if settings.get("ordered") and group_id is not None:
+    if ordered and group_id is not None:
         raise ValueError(
             f"the retries of group {group_id} have no order: drain them before you pass ordered=True"
         )
