@@ -362,6 +362,8 @@ class ShareCounts(Message, versions="0", flexible="0+"):
     stop: ShareStop | None = struct(ShareStop, "0+", nullable="0+", default=None, tag=20)
     discards: list[int] = array(int64, "0+", tag=40)
     """How many were ever discarded, by `DiscardReason`. Counts of 0 at the end may be left out."""
+    end_offset: int = int64("0+", default=-1, tag=41)
+    """The partition's high watermark. -1 from a node of 0.6.0."""
 
     @property
     def lag(self) -> int:
@@ -935,9 +937,11 @@ class CountQueuesRequest(Request[CountQueuesResponse], key=10024, versions="0", 
         """What the group's coordinator has now."""
 
     topic_ids: list[bytes] = array(uuid, "0+")
-    """Declared queues, for `counts`."""
+    """Declared queues, for `counts`. Only a node of 0.6.0 names them."""
     partitions: list[StoredPartition] = array("StoredPartition", "0+", tag=0)
     """In their place, share partitions of any kind, for `partition_counts`."""
+    needs_only_totals: bool = boolean("0+", tag=1)
+    """Whether they are declared queues, of which only the numbers by state and `end_offset` are needed."""
 
 
 class ReadShareGroupsResponse(Message, key=10028, versions="0", flexible="0+"):
