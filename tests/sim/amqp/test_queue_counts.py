@@ -12,7 +12,7 @@ from tests.sim.settings.stage import Stage
 from odradek.common.slices import Wait
 from odradek.node.api.kafka.handlers import queue_counts
 from odradek.node.coordinator.runtime import Shard
-from odradek.node.queues.catalog import bulk_counts, counts, publish_rates
+from odradek.node.queues.catalog import counts, leader_counts, publish_rates
 from odradek.node.queues.upkeep import declared
 from odradek.node.queues.upkeep.visits import PAUSE_MS, VisitSchedule
 from odradek.node.requests.router import Router
@@ -76,7 +76,7 @@ def requests(monkeypatch):
     return sent
 
 
-def test_each_state_is_counted_and_after_a_restart_no_queue_is_loaded_for_that(stage, client):
+def test_each_state_is_counted_and_after_a_crash_only_a_queue_with_lost_locks_is_loaded(stage, client):
     fill(client, "empty", 0)
     fill(client, "backlog", 3)
     client.declare_exchange("later", "x-delayed-message", arguments={"x-delayed-type": "fanout"})
@@ -94,7 +94,7 @@ def test_each_state_is_counted_and_after_a_restart_no_queue_is_loaded_for_that(s
     stage.node.kill()
     stage.start(stage.node)
     assert listing(stage) == quiet | {"busy": (5, 0, 0, 0)}
-    assert not stage.node.broker.node.shares.groups
+    assert list(stage.node.broker.node.shares.groups) == ["amqp.busy"]
 
 
 @pytest.fixture
@@ -141,17 +141,6 @@ def test_after_a_clean_stop_only_logs_with_delays_or_expiries_are_loaded(late_up
     assert listing(stage) == expected
 
 
-def test_after_a_crash_a_large_listing_does_not_wait_for_logs_and_a_small_one_does(late_upkeep, monkeypatch):
-    stage = late_upkeep
-    fill(StagedClient(stage), "jobs", 2)
-    stage.node.kill()
-    stage.start(stage.node)
-    with monkeypatch.context() as patch:
-        patch.setattr(queue_counts, "FRESH_QUEUES_MAX", 0)
-        assert listing(stage) == {"jobs": None}
-    assert listing(stage) == {"jobs": (2, 0, 0, 0)}
-
-
 def test_visits_that_give_way_all_the_time_still_run(stage):
     began = []
 
@@ -184,7 +173,7 @@ def test_a_listing_is_no_use_of_a_queue(stage, client):
 
 
 def test_large_listings_share_their_requests_and_small_ones_are_fresh(stage, client, requests, monkeypatch):
-    monkeypatch.setattr(bulk_counts, "QUEUES_PER_REQUEST", 2)
+    monkeypatch.setattr(leader_counts, "PARTITIONS_PER_REQUEST", 2)
     monkeypatch.setattr(counts, "FRESH_QUEUES_MAX", 2)
     for name in "abc":
         fill(client, name, 1)
@@ -210,7 +199,8 @@ def test_large_listings_share_their_requests_and_small_ones_are_fresh(stage, cli
     assert listing(stage)["a"] == (3, 0, 0, 0)
 
 
-def test_a_queue_that_takes_too_long_is_unknown_and_the_others_are_counted(stage, client, monkeypatch):
+def slow_down_b(stage, client, monkeypatch):
+    """Fill the queues a, b and c, and let no count of b end."""
     for name in "abc":
         fill(client, name, 1, expiration="60000")
     slow = stage.node.broker.node.replicas.get("amqp.b", 0).log.queue
@@ -222,7 +212,40 @@ def test_a_queue_that_takes_too_long_is_unknown_and_the_others_are_counted(stage
         return (yield from backlog(index, *others, **options))
 
     monkeypatch.setattr(QueueIndex, "backlog", waiting_for_the_disk)
+
+
+def test_a_queue_that_takes_too_long_is_unknown_and_the_others_are_counted(stage, client, monkeypatch):
+    slow_down_b(stage, client, monkeypatch)
     assert listing(stage) == {"a": (1, 0, 0, 0), "b": None, "c": (1, 0, 0, 0)}
+
+
+def test_a_node_of_0_6_0_gets_its_counts_within_a_second(stage, client, monkeypatch):
+    fill(client, "busy", 5)
+    client.consume("busy", prefetch=2)
+    slow_down_b(stage, client, monkeypatch)
+
+    def ask(*names):
+        topics = [stage.node.broker.node.image.topic(f"amqp.{name}") for name in names]
+        topic_ids = [topic.topic_id if topic else b"x" * 16 for topic in topics]
+        began_ms = stage.now_ms()
+        found = stage.ask("COUNT_QUEUES", topic_ids=topic_ids).counts
+        assert stage.now_ms() - began_ms < 1000
+        return [(one.ready, one.acquired, one.published) if one.is_known else None for one in found]
+
+    assert ask("busy", "deleted", "c") == [(3, 2, 5), None, (1, 0, 1)]
+    assert ask("a", "b", "c") == [(1, 0, 1)]
+
+
+def test_the_published_messages_are_known_if_the_leader_runs_0_6_0(stage, client, monkeypatch):
+    async def without_ends(*arguments, count_partitions=queue_counts.count_partitions):
+        response = await count_partitions(*arguments)
+        for one in response.partition_counts:
+            one.counts.end_offset = -1
+        return response
+
+    monkeypatch.setattr(queue_counts, "count_partitions", without_ends)
+    fill(client, "jobs", 3)
+    assert whole_listing(stage)["jobs"].published == 3
 
 
 def test_a_listing_waits_for_a_shard_that_is_loading(stage, client, monkeypatch):
@@ -264,8 +287,7 @@ def test_an_alias_has_the_publish_rate_of_its_topic(stage, client):
 
 @pytest.mark.ci
 def test_a_frozen_node_costs_only_the_numbers_of_its_queues(requests, monkeypatch):
-    monkeypatch.setattr(counts, "_QUEUES_AT_ONCE", 1)
-    monkeypatch.setattr(bulk_counts, "QUEUES_PER_REQUEST", 2)
+    monkeypatch.setattr(leader_counts, "PARTITIONS_PER_REQUEST", 2)
     settings = {"default.replication.factor": 3, "odradek.coordinator.shards": 2}
     with listening(Stage(settings, 3)) as stage:
         here = StagedClient(stage, pause_s=0.05)

@@ -11,7 +11,7 @@ from tests.sim.queues.receiving import ReceivingQueue
 from tests.sim.settings.stage import Stage
 
 from odradek.node.groups.share.state import ShareStates
-from odradek.node.queues.admin import bulk_counting, plain_count, read_only_counting
+from odradek.node.queues.admin import plain_count, read_only_counting
 from odradek.node.queues.admin.actions import manage
 from odradek.node.queues.admin.count_cache import PERIOD_MS, CountCache, CountInputs
 from odradek.node.queues.catalog import leader_counts
@@ -162,6 +162,7 @@ class World:
         ]
         self.queues.append(UnreadWork(self))
         self.known = Counter()
+        self.totals_with_ranges = 0
 
     @property
     def node(self):
@@ -189,6 +190,7 @@ class World:
         counted = await read_only_counting.count_read_only(node.shares, node.queues.count_cache, group, state)
         fresh = await read_only_counting.count_read_only(node.shares, CountCache(), group, state)
         row = node.image.declared_queue_of(group)
+        totals = None if row is None or is_loaded else self.count_without_log(group, state)
         numbers = row and (await node.queues.catalog.count_many([row]))[group]
         asked = ManageSharePartitionRequest(
             group_id=group, topic_id=state.topic_id, action=ShareAction.DESCRIBE
@@ -197,9 +199,17 @@ class World:
         assert counted in (None, counts), group
         assert fresh in (None, counts), group
         self.known[is_loaded] += counted is not None
-        # The three numbers lack what only a load does: SQS's retention, and drops after the return of locked messages.
-        if row and row.sqs is None and (is_loaded or group != "amqp.limited"):
-            assert numbers[:3] == shown_counts(row, counts)[:3], group
+        assert row is None or numbers[:3] == shown_counts(row, counts)[:3], group
+        # These totals lack what only a load does: SQS's retention, and drops after the return of locked messages.
+        if totals is not None and row.sqs is None and group != "amqp.limited":
+            assert shown_counts(row, totals)[:3] == numbers[:3], group
+            self.totals_with_ranges += bool(state.ranges)
+
+    def count_without_log(self, group, state):
+        """Count a declared queue as if a clean stop had just noted its log."""
+        offsets = self.node.replicas.get(group, 0).log.plain_offsets()
+        log_dirs = SimpleNamespace(get=lambda *_: None, last_plain_offsets=lambda *_: offsets)
+        return plain_count.count_without_log(self.node.shares.ports, log_dirs, group, state)
 
     async def compare_all(self, *, unloads):
         if unloads:
@@ -212,15 +222,7 @@ class World:
     "seed", [pytest.param(one, marks=pytest.mark.long if one else pytest.mark.ci) for one in range(30)]
 )
 def test_a_read_only_count_and_the_shortcut_for_plain_logs_equal_the_full_count(seed, monkeypatch):
-    shortcuts = []
     plain_read_only_counts = []
-    count_stored = bulk_counting.count_stored
-
-    def noting(state, *others):
-        counts = count_stored(state, *others)
-        if counts is not None and state.ranges:
-            shortcuts.append(counts)
-        return counts
 
     def noting_read_only_count(partition, state, settings, count_plain=read_only_counting.count_plain):
         counts = yield from count_plain(partition, state, settings)
@@ -228,7 +230,6 @@ def test_a_read_only_count_and_the_shortcut_for_plain_logs_equal_the_full_count(
             plain_read_only_counts.append(counts)
         return counts
 
-    monkeypatch.setattr(bulk_counting, "count_stored", noting)
     monkeypatch.setattr(read_only_counting, "count_plain", noting_read_only_count)
     miss_native_expiries(monkeypatch)
     random = Random(seed)
@@ -242,7 +243,7 @@ def test_a_read_only_count_and_the_shortcut_for_plain_logs_equal_the_full_count(
             for wait_s in (0.2, 0, random.choice([WAIT_S, 3 * WAIT_S])):  # acks linger for a moment
                 stage.wait(wait_s)
                 run(stage.node, world.compare_all(unloads=random.random() < 0.4), stage)
-        assert shortcuts and plain_read_only_counts
+        assert world.totals_with_ranges and plain_read_only_counts
         assert min(world.known[True], world.known[False]) >= 5, world.known
 
 

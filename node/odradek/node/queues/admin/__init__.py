@@ -6,8 +6,8 @@ Start at `actions`, which hands each request to one of these:
 * `purging` finishes all messages of some states, and `cancelling` one that waits.
 * `redrive` makes dead messages ready again.
 
-`read_only_counting` and `bulk_counting` count many queues for a listing, without loading them. `plain_count` is the
-shortcut for the most common state. With `count_cache`, an idle queue is counted only once.
+`read_only_counting` counts many queues for a listing, without loading them. `plain_count` has the shortcuts for
+logs of plain records. With `count_cache`, an idle queue is counted only once.
 
 `reading` has the reads that they share. `counted_fetch` joins a fetch and a count, for AMQP's `basic.get`.
 

@@ -45,6 +45,7 @@ async def describe(share: SharePartition, queue: ShareQueue, *, for_consumer: bo
     if share.length is not None:
         await slices.run(share.length.checked())
     counts = await _count(share, queue, for_consumer=for_consumer, expires=True)
+    counts.end_offset = share.partition.replica.high_watermark
     counts.is_full = share.length is not None and share.length.is_full
     if queue.open.archiving:
         counts.problem = dead_letters.problem

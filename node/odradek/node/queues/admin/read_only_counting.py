@@ -1,4 +1,4 @@
-"""Counts many share partitions on their leader, for `odradek queue list` and the metrics (`catalog/leader_counts`).
+"""Counts many share partitions on their leader, for listings and the metrics (`catalog/leader_counts`).
 
 A read-only count gives the same `ShareCounts` as `counting`, but it expires nothing, stores nothing, and loads no share
 partition. It reads the queue in memory, or a copy of the state that the coordinator has sent. Most queues need no copy
@@ -21,7 +21,7 @@ from odradek.node.metadata.node_bound import has_ended_with_node
 from odradek.node.partition.partition import LocalPartition
 from odradek.node.queues.admin.count_cache import CountCache, CountInputs
 from odradek.node.queues.admin.counting import add_age, first_open_ready, held_bytes
-from odradek.node.queues.admin.plain_count import count_plain
+from odradek.node.queues.admin.plain_count import count_plain, count_without_log
 from odradek.node.queues.admin.reading import backlog_without_index, end_due_backoffs
 from odradek.node.queues.leader.loading import fit_to_log, restore_queue
 from odradek.node.queues.leader.partition import SharePartition
@@ -44,10 +44,11 @@ from odradek.proto.kafka.messages.between_nodes import (
 )
 from odradek.storage.disk.port import DiskError
 from odradek.storage.log.retention import NEVER
+from odradek.storage.manager.log_dirs import LogDirs
 from odradek.storage.partition.timestamps import first_arrival_after
 from odradek.storage.queue.lanes import Backlog, QueueSelection
 
-WORK_S: Final = 0.7
+_WORK_S: Final = 0.7
 """After so long the response leaves with the counts so far, so that a busy broker is not taken for a silent one."""
 _UNKNOWN: Final = CountQueuesResponse.PartitionCount(is_known=False)
 
@@ -73,16 +74,20 @@ class _Fresh(NamedTuple):
 
 
 async def count_partitions(
-    shares: ShareService, cache: CountCache, partitions: list[CountQueuesRequest.StoredPartition]
+    shares: ShareService, log_dirs: LogDirs, cache: CountCache, request: CountQueuesRequest
 ) -> CountQueuesResponse:
-    """Serve CountQueues for share partitions. One that alone takes too long is left to `counting`."""
+    """Serve CountQueues. A partition that alone takes too long is left to `counting`."""
     partition_counts = []
     clock = slices.clock_of(asyncio.get_running_loop())
     pause_at_s = clock() + slices.FIRST_SLICE_S
     with suppress(TimeoutError):
-        async with asyncio.timeout(WORK_S):
-            for one in partitions:
-                counts = await count_read_only(shares, cache, one.group_id, one.state)
+        async with asyncio.timeout(_WORK_S):
+            for one in request.partitions:
+                counts = None
+                if request.needs_only_totals:
+                    counts = count_without_log(shares.ports, log_dirs, one.group_id, one.state)
+                if counts is None:
+                    counts = await count_read_only(shares, cache, one.group_id, one.state)
                 partition_counts.append(
                     _UNKNOWN if counts is None else CountQueuesResponse.PartitionCount(counts=counts)
                 )
@@ -99,7 +104,7 @@ async def count_read_only(
     topic = shares.ports.image().topics_by_id.get(state.topic_id)
     if topic is None:
         return None
-    partition = await slices.run_if_long(countable_partition(shares.ports, topic, state.partition))
+    partition = await slices.run_if_long(_countable_partition(shares.ports, topic, state.partition))
     if partition is None or partition.replica.leader_epoch < state.leader_epoch:
         return None
     try:
@@ -140,6 +145,7 @@ async def _count_partition(
             and inputs == _inputs_of(ports, partition, share, state, settings)
         ):
             cache.add(group_id, inputs, times_ms, counts)
+    counts.end_offset = log.offsets.high_watermark
     has_retention = log.config.retention_ms >= 0 or log.config.size_waits_for_queues
     if has_retention and settings.is_queue and counts.lag:
         counts.held_bytes = await slices.run_if_long(held_bytes(log, counts, now_ms))
@@ -214,7 +220,7 @@ def _count(
 ) -> Steps[_Counted | None]:
     """Count the queue of a `share`, or else a copy with these settings. Raises ShareError and DiskError."""
     if share is None:
-        queue = yield from copy_of(ports, group_id, partition, state, settings)
+        queue = yield from _copy_of(ports, group_id, partition, state, settings)
     elif share.queue is not None:
         queue = share.queue
     else:
@@ -284,7 +290,7 @@ def _may_have_lost_dead_letters(ports: SharePorts, queue: ShareQueue) -> Steps[b
             return True
         replica = ports.replicas.get(topic.name, dead_range.partition)
         if replica is None and topic.partitions[dead_range.partition].leader == ports.replicas.node_id:
-            replica = yield from countable_partition(ports, topic, dead_range.partition)
+            replica = yield from _countable_partition(ports, topic, dead_range.partition)
         if replica is None or replica.log.is_offline or replica.log.offsets.log_start > dead_range.first:
             return True
     return False
@@ -297,7 +303,7 @@ def _count_untaken(partition: LocalPartition, queue: ShareQueue, view: LogMoment
         has_problem = progress.first_offset < view.start_offset or queue.topic in queue.settings.bindings
         return None if has_problem else backlog_without_index(queue, view)
     expected = view.end_offset - progress.passed
-    selection = selection_in_log(queue, partition)
+    selection = _selection_in_log(queue, partition)
     backlog = yield from view.queue_index.backlog(selection, view.end_offset, view.wall_ms)
     return None if backlog.overdue or backlog.untaken < expected else backlog
 
@@ -326,10 +332,7 @@ def _aged_ms(partition: LocalPartition, queue: ShareQueue, counts: ShareCounts, 
     return 0 if recent.offset > counts.start_offset else recent.arrival_ms + retention_ms
 
 
-# -- shared with `bulk_counting`
-
-
-def countable_partition(ports: SharePorts, topic: TopicImage, index: int) -> Steps[LocalPartition | None]:
+def _countable_partition(ports: SharePorts, topic: TopicImage, index: int) -> Steps[LocalPartition | None]:
     """Load the log of a partition, and return it if this broker leads it, knows its end and has all of it."""
     yield from ports.replicas.prepare(topic.name, index)
     partition = ports.replicas.find(topic.name, index)
@@ -340,7 +343,7 @@ def countable_partition(ports: SharePorts, topic: TopicImage, index: int) -> Ste
     return None if partition.log.config.remote_storage_enable else partition
 
 
-def copy_of(
+def _copy_of(
     ports: SharePorts,
     group_id: str,
     partition: LocalPartition,
@@ -355,7 +358,7 @@ def copy_of(
     return queue
 
 
-def selection_in_log(queue: ShareQueue, partition: LocalPartition) -> QueueSelection:
+def _selection_in_log(queue: ShareQueue, partition: LocalPartition) -> QueueSelection:
     """Return what a queue has yet to take of the records that its log still has."""
     selection = selection_of(queue)
     log_start = partition.log.offsets.log_start

@@ -6,7 +6,7 @@ clients reach a Kafka topic or a native queue.
 A *declared* queue, which AMQP or SQS makes, is a row in the metadata with a topic and a group of the same name.
 
 * `catalog` has its calls, and `declared_configs` chooses its configs.
-* `counts` counts many at once, with the requests of `bulk_counts`. `publish_rates` compares two such counts.
+* `counts` counts many at once, with `declared_counts`. `publish_rates` compares two such counts.
 * `sources` finds the SNS subscriptions that write to a queue, and the queues that send it dead letters.
 * `changes` has the controller change the row, and `asking` repeats requests while the cluster elects a leader.
 
@@ -18,5 +18,6 @@ A *native* queue is a share group that reads queue topics.
 * `ordered_topics` finds the topics that must not get further partitions.
 * `mistaken_names` refuses a topic whose publishers would mean a queue.
 
-For both, `leader_counts` asks the leaders for the counts that gRPC and the metrics show.
+For both, `leader_counts` asks the leaders for the counts of all listings: those of gRPC, the metrics and the
+management API.
 """

@@ -3,8 +3,8 @@
 A listing does not count as a use of a queue, and waits for no node that is down: it then has no numbers for that node's
 queues.
 
-`bulk_counts` asks for hundreds of queues with one request, and loads none. Aliases have no leader of their own, so they
-are counted one by one.
+`declared_counts` asks for hundreds of queues with one request. Aliases have no leader of their own, so they are
+counted one by one.
 """
 
 from __future__ import annotations
@@ -15,11 +15,12 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from odradek.common import slices
-from odradek.common.slices import Steps
 from odradek.node.calls.call import CallPorts, ClientCall
-from odradek.node.calls.leader_offsets import look_up
+from odradek.node.calls.leader_offsets import Listed, look_up
 from odradek.node.metadata.amqp_tables import DeclaredQueueRecord
-from odradek.node.queues.catalog.bulk_counts import ANSWER_S, LISTING_S, BulkCount, count_in_bulk
+from odradek.node.metadata.image import TopicImage
+from odradek.node.queues.catalog.declared_counts import ANSWER_S, count_declared
+from odradek.node.queues.catalog.leader_counts import LEADERS_TIMEOUT_S
 from odradek.node.queues.catalog.publish_rates import PublishRates
 from odradek.node.queues.errors import QueueError
 from odradek.node.queues.shown_counts import ShownCounts
@@ -31,7 +32,7 @@ FRESH_QUEUES_MAX: Final = 100
 """A listing of up to so many queues is always counted anew."""
 KEPT_S: Final = 1.0
 """How long the counts of a larger listing are cached for other large listings."""
-_QUEUES_AT_ONCE: Final = 32
+_ALIASES_AT_ONCE: Final = 32
 
 
 class QueueNumbers(NamedTuple):
@@ -55,7 +56,7 @@ Listing = dict[str, QueueNumbers | None]
 
 
 class QueueCounter:
-    """The listings of one node. The three callables ask about one queue, and raise QueueError."""
+    """The listings of one node. The three callables ask about one alias, and raise QueueError."""
 
     def __init__(
         self,
@@ -92,28 +93,41 @@ class QueueCounter:
         listing: Listing = dict.fromkeys(one.key for one in queues)
         aliases = [one for one in queues if one.target_topic]
         keys = [one.key for one in queues if not one.target_topic]
-        counts, _ = await asyncio.gather(
-            count_in_bulk(self._ports, keys), self._count_one_by_one(aliases, listing)
-        )
-        await slices.run(self._fill_in(counts, listing))
+        await asyncio.gather(self._count_declared(keys, listing), self._count_aliases(aliases, listing))
+        await slices.run(self._rates.forget_deleted(self._ports.image()))
         return listing
 
-    def _fill_in(self, counts: list[BulkCount], listing: Listing) -> Steps[None]:
-        now_s = after(0)
-        for topic, consumers, messages in counts:
-            listing[topic.name] = QueueNumbers(
-                ready=messages.ready,
-                unacknowledged=messages.acquired,
-                delayed=messages.delayed,
-                consumers=consumers,
-                published=messages.published,
-                publish_rate=self._rates.note(topic.topic_id, messages.published, now_s),
-            )
-            yield
-        yield from self._rates.forget_deleted(self._ports.image())
+    async def _count_declared(self, keys: list[str], listing: Listing) -> None:
+        without_end: list[tuple[TopicImage, QueueNumbers]] = []
 
-    async def _count_one_by_one(self, queues: list[DeclaredQueueRecord], listing: Listing) -> None:
-        deadline = after(LISTING_S)
+        def fill_in(topic: TopicImage, consumers: int, counts: ShownCounts) -> None:
+            numbers = QueueNumbers(counts.ready, counts.acquired, counts.delayed, consumers)
+            if counts.by_state.end_offset >= 0:
+                listing[topic.name] = self._with_end(numbers, topic, counts.by_state.end_offset)
+            else:
+                listing[topic.name] = numbers
+                without_end.append((topic, numbers))
+
+        await count_declared(self._ports, filter(None, map(self._ports.image().topic, keys)), fill_in)
+        if without_end:  # their leaders run release 0.6.0
+            ends = await self._look_up_ends((topic.name, 0) for topic, _ in without_end)
+            for topic, numbers in without_end:
+                if not (end := ends[topic.name, 0]).error_code:
+                    listing[topic.name] = self._with_end(numbers, topic, end.offset)
+
+    def _with_end(self, numbers: QueueNumbers, topic: TopicImage, end_offset: int) -> QueueNumbers:
+        rate = self._rates.note(topic.topic_id, end_offset, after(0))
+        return numbers._replace(published=end_offset, publish_rate=rate)
+
+    async def _look_up_ends(self, partitions: Iterable[tuple[str, int]]) -> Listed:
+        # A look-up takes at most half of its call's time.
+        call = ClientCall(self._ports, self._ports.router.own, after(2 * ANSWER_S))
+        return await look_up(call, ((key, LATEST) for key in partitions))
+
+    # -- aliases
+
+    async def _count_aliases(self, queues: list[DeclaredQueueRecord], listing: Listing) -> None:
+        deadline = after(LEADERS_TIMEOUT_S)
         silent: set[int | None] = set()
 
         async def count_next(waiting: Iterator[DeclaredQueueRecord]) -> None:
@@ -121,14 +135,14 @@ class QueueCounter:
                 if after(0) >= deadline:
                     return
                 with suppress(QueueError, TimeoutError):
-                    listing[queue.key] = await self._count_one(queue, silent)
+                    listing[queue.key] = await self._count_alias(queue, silent)
                 await asyncio.sleep(0)  # a queue of a silent node has needed no pause
 
         waiting = iter(queues)
-        await asyncio.gather(*(count_next(waiting) for _ in queues[:_QUEUES_AT_ONCE]))
+        await asyncio.gather(*(count_next(waiting) for _ in queues[:_ALIASES_AT_ONCE]))
 
-    async def _count_one(self, queue: DeclaredQueueRecord, silent: set[int | None]) -> QueueNumbers | None:
-        """Count one queue with requests of its own. Raises QueueError and TimeoutError.
+    async def _count_alias(self, queue: DeclaredQueueRecord, silent: set[int | None]) -> QueueNumbers | None:
+        """Count one alias with requests of its own. Raises QueueError and TimeoutError.
 
         A node that fails to answer joins `silent`, and is not asked again."""
         coordinator = self._ports.coordinators.leader_of(queue.group)
@@ -150,8 +164,6 @@ class QueueCounter:
         numbers = QueueNumbers(
             counts.ready, counts.acquired, counts.delayed, len(consumers), native_topics=topics
         )
-        if not queue.target_topic:
-            return numbers
         return await self._with_published(numbers, topics or [queue.target_topic], silent)
 
     async def _with_published(
@@ -166,9 +178,7 @@ class QueueCounter:
         }
         if not silent.isdisjoint(leaders.values()):
             return numbers
-        # A look-up takes at most half of its call's time.
-        call = ClientCall(self._ports, self._ports.router.own, after(2 * ANSWER_S))
-        ends = await look_up(call, ((key, LATEST) for key in leaders))
+        ends = await self._look_up_ends(leaders)
         unanswered = {
             leaders[key] for key, end in ends.items() if end.error_code == ErrorCode.NETWORK_EXCEPTION
         }

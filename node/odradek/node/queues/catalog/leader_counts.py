@@ -1,4 +1,4 @@
-"""Asks leaders for the `ShareCounts` of share partitions, on behalf of the groups' coordinator.
+"""Asks leaders for the `ShareCounts` of share partitions, given the states that their coordinators have stored.
 
 For a listing, a leader gets hundreds of stored states in one request, and counts them without loading the queues
 (`admin/read_only_counting`). Each partition that is left gets a request of its own, which loads it.
@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Mapping
+from enum import Enum, auto
 from typing import Final, NamedTuple
 
 from odradek.common import slices
@@ -38,6 +39,16 @@ _UNREACHED: Final = (
 )
 
 
+class Purpose(Enum):
+    """What the counts are for."""
+
+    ONE_QUEUE = auto()
+    """The description of one queue, which is loaded for that."""
+    LISTING = auto()
+    TOTALS = auto()
+    """A listing of declared queues that needs only the totals of `shown_counts`, and `end_offset`."""
+
+
 class AskedPartition(NamedTuple):
     """A share partition with its stored state. `on_count` is called only if its leader has counted it."""
 
@@ -48,18 +59,15 @@ class AskedPartition(NamedTuple):
 
 
 async def count_at_leaders(
-    router: Router,
-    by_leader: Mapping[int, list[AskedPartition]],
-    *,
-    is_listing: bool,
+    router: Router, by_leader: Mapping[int, list[AskedPartition]], purpose: Purpose
 ) -> None:
     """Ask all leaders at once, and each until it fails to answer."""
     deadline = after(LEADERS_TIMEOUT_S)
 
     async def ask(leader: int, partitions: list[AskedPartition]) -> None:
         waiting = deque(partitions)
-        if is_listing:
-            waiting = await _ask_in_bulk(router, leader, waiting, deadline)
+        if purpose is not Purpose.ONE_QUEUE:
+            waiting = await _ask_in_bulk(router, leader, waiting, purpose, deadline)
         askers = range(min(len(waiting), _REQUESTS_PER_LEADER))
         await asyncio.gather(*(_ask_one_by_one(router, waiting, deadline) for _ in askers))
 
@@ -67,13 +75,13 @@ async def count_at_leaders(
 
 
 async def _ask_in_bulk(
-    router: Router, leader: int, waiting: deque[AskedPartition], deadline: float
+    router: Router, leader: int, waiting: deque[AskedPartition], purpose: Purpose, deadline: float
 ) -> deque[AskedPartition]:
     """Ask about many partitions at once. Return those that need a request of their own: none if the leader is down."""
     left: deque[AskedPartition] = deque()
     while after(0) < deadline and (asked := await slices.run(_take_some(waiting, left))):
         stored = [CountQueuesRequest.StoredPartition(group_id=one.group_id, state=one.state) for one in asked]
-        request = CountQueuesRequest(partitions=stored)
+        request = CountQueuesRequest(partitions=stored, needs_only_totals=purpose is Purpose.TOTALS)
         response: CountQueuesResponse = await router.send(
             router.own, request, after(_LEADER_TIMEOUT_S), to=leader
         )

@@ -22,7 +22,12 @@ from odradek.node.metadata import guards
 from odradek.node.metadata.image import MetadataImage, ResourceType, TopicImage
 from odradek.node.node import Node
 from odradek.node.queues.admin.resets import unload_at_leaders
-from odradek.node.queues.catalog.leader_counts import LEADERS_TIMEOUT_S, AskedPartition, count_at_leaders
+from odradek.node.queues.catalog.leader_counts import (
+    LEADERS_TIMEOUT_S,
+    AskedPartition,
+    Purpose,
+    count_at_leaders,
+)
 from odradek.node.queues.limits.limited_topics import listed_topics
 from odradek.node.queues.limits.permissions import remove_topics
 from odradek.node.requests.context import RequestContext
@@ -100,7 +105,8 @@ async def describe(
             yield
 
     await run(read())
-    await count_at_leaders(node.router, by_leader, is_listing=len(request.groups) > 1)
+    purpose = Purpose.LISTING if len(request.groups) > 1 else Purpose.ONE_QUEUE
+    await count_at_leaders(node.router, by_leader, purpose)
     return response
 
 
