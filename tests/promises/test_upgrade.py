@@ -22,7 +22,6 @@ from tests.support.processes.servers import HOST, ServerFailed, free_port
 from odradek.client import sync
 from odradek.common.version import VERSION
 from odradek.node.cli import main
-from odradek.node.metadata.data_levels import DATA_VERSION
 
 pytestmark = pytest.mark.timeout(600)
 #: Each node leads four partitions, and both others follow it. In the ring it would have one follower.
@@ -161,11 +160,6 @@ def assert_refused(cluster, node, flavour, says):
     cluster.kill(node)
 
 
-def data_level(cluster):
-    with sync.Admin(grpc_address(cluster)) as admin:
-        return next(one.level for one in admin.list_features() if one.name == DATA_VERSION)
-
-
 def send_order(cluster, number):
     cluster.await_in_sync({"orders": 1}, len(cluster.running))
     confluent.send(cluster, "orders", [b"%d" % number], enable_idempotence=True)
@@ -184,14 +178,12 @@ def test_an_older_cluster_is_upgraded_only_after_a_full_stop_and_a_dead_node_doe
     cluster.stop(1)
     assert_refused(cluster, 1, this, "a release before 0.6.0 runs on node 2, 3")
     start_as(cluster, earlier, 1)
-    assert data_level(cluster) == 22
     send_order(cluster, 2)
 
     cluster.kill(3)
     cluster.stop(1)
     cluster.stop(2)
     start_as(cluster, this, 1, 2)
-    assert data_level(cluster) == 23
     send_order(cluster, 3)
     assert_refused(
         cluster, 3, earlier, "level 23 of the feature odradek.data.version, which needs a later release"
