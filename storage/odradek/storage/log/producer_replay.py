@@ -70,6 +70,9 @@ def load_producers(
             break
         log.warning("%s: %s; the producer state is rebuilt from the batches", file, damage.reason)
     replay_end = end if scanned is None else scanned.start
+    assert replay_from <= replay_end, (
+        f"{path} has a snapshot at {replay_from}, but is replayed up to {replay_end}"
+    )
     for segment in segments:
         if max(segment.base_offset, replay_from) < min(segment.next_offset, replay_end) and segment.size:
             yield from _replay(segment, replay_from, replay_end, producers, aborts)

@@ -7,7 +7,8 @@ After a crash, every segment that reaches past the recovery point is checked fro
 on: headers, order of offsets, CRC. The first invalid batch ends the log: the file is truncated there, and later
 segments are removed. The log also ends at a closed segment that stops short of the next one: syncs are in order, so no
 later record was acknowledged. The indexes are rebuilt for the checked part, which is then synced and counts as flushed.
-Nothing is truncated below the recovery point: see `damage`.
+A log that ends below its recovery point has `damage`. If its last segment stops short of that point, nothing is
+truncated, and the log continues at the recovery point.
 
 An epoch file that is missing, damaged or contradicts the batches is rebuilt from the headers of the segments in which
 an epoch begins, and a missing snapshot from those after the last good one. A snapshot has one batch per producer. Up to
@@ -310,6 +311,9 @@ class _Loader:
         if self._must_sync_names:
             yield from self._sync(self._path)
         end = self._segments[-1].next_offset
+        assert end >= self._recovery_point or self._damages or self._is_repairing, (
+            f"{self._path} ends at offset {end}, below its recovery point {self._recovery_point}, without damage"
+        )
         start = min(log_start_offset, end)
         self._epochs.truncate_from_end(end)
         if self._is_tiered and bases[0] == end:  # the file may be from before the log started over
@@ -320,6 +324,8 @@ class _Loader:
         if self._is_tiered and not self._clean:
             yield from self._restore_snapshots(snapshots)
         scanned = None if self._damages else self._producer_batches
+        if scanned is not None and snapshots and snapshots[-1] > scanned.start:
+            scanned = None  # a restored snapshot has these batches already
         producers, aborts = yield from load_producers(
             self._log_dir, self._path, self._segments, snapshots, start, scanned=scanned
         )

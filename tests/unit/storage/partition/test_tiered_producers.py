@@ -134,6 +134,22 @@ def test_a_snapshot_that_a_crash_has_damaged_is_restored_before_its_batches_leav
     assert knows_early(copy_tail(storage.open(TIERED), Storage()))
 
 
+def test_the_batches_before_a_restored_snapshot_are_not_applied_to_it_again():
+    storage = Storage()
+    log = storage.open(TIERED)
+    produce(log, PAIRS, EARLY, in_txn=True)
+    end_txn(log, EARLY, commit=False)
+    first_open = produce(log, PAIRS, EARLY, in_txn=True)
+    log.roll(log.local, NOW_MS)
+    storage.flush()
+    aborted = log.producers.aborted(0, 3)
+    storage.memory.remove(snapshot_path(log, 3))
+    storage.kill()
+    log = storage.open(TIERED)
+    assert log.producer(EARLY).txn_first_offset == first_open
+    assert log.producers.aborted(0, 3) == aborted
+
+
 def test_the_snapshot_for_a_copy_is_as_of_the_start_and_not_of_the_end(leader):
     produce(leader, PAIRS, EARLY)
     produce(leader, PAIRS, 8)
