@@ -19,7 +19,13 @@ from odradek.raft.core import (
 )
 from odradek.raft.core.log_view import LogView
 from odradek.raft.core.membership import MembershipHistory, left
-from odradek.raft.core.messages import AppendAccepted, AppendRejected, AppendRequest, SnapshotChunk
+from odradek.raft.core.messages import (
+    AppendAccepted,
+    AppendRejected,
+    AppendRequest,
+    SnapshotChunk,
+    VoteRequest,
+)
 from odradek.raft.core.ready import Ready
 from odradek.raft.core.types import CONFIGURATION, NO_NODE, Entry, HardState
 from odradek.raft.store import wal, wal_format, wal_recovery
@@ -123,7 +129,18 @@ def chunks_of_different_snapshots_mixed(patch: pytest.MonkeyPatch) -> None:
 
 
 def second_vote_in_a_term(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(raft, "may_vote", lambda state, leader, candidate: leader == NO_NODE)
+    original = raft.Raft._on_vote_request
+
+    def forgetful(self: raft.Raft, message: VoteRequest, now_ms: int) -> None:
+        vote, self._vote = (
+            self._vote,
+            NO_NODE,
+        )  # or the core's own assertion would find it before the checks do
+        original(self, message, now_ms)
+        if self._vote == NO_NODE:
+            self._vote = vote
+
+    patch.setitem(raft._HANDLERS, VoteRequest, forgetful)
 
 
 def damaged_node_heals_at_the_first_append(patch: pytest.MonkeyPatch) -> None:
@@ -197,6 +214,7 @@ def second_change_before_the_first_is_committed(patch: pytest.MonkeyPatch) -> No
         self: leadership.LeaderState, voters: Iterable[int], learners: Iterable[int], now_ms: int
     ) -> bool:
         if self._membership.configuration.is_joint:
+            self._membership.index = 0
             self._append_configuration(left(self._membership.configuration), now_ms)
         index, self._membership.index = self._membership.index, 0
         begun = original(self, voters, learners, now_ms)

@@ -37,7 +37,7 @@ def acknowledged_before_fsync(patch: Patches) -> None:
 
     def durable_at_once(self: LocalLog, *arguments: Any) -> None:
         original(self, *arguments)
-        asyncio.get_running_loop().call_soon(self.on_flushed, self.end_offset, self.segments.generation)
+        asyncio.get_running_loop().call_soon(self.on_flushed, self._submitted, self.segments.generation)
 
     patch.setattr(LocalLog, "append", durable_at_once)
 

@@ -15,8 +15,21 @@ is smaller than `min.insync.replicas`, while there are eligible leader replicas 
 ISR until the metadata shows whether it became eligible. The first condition alone is not enough: the controller's
 `min.insync.replicas` may differ from this node's, and metadata arrives late.
 
-Invariants: the high watermark is not above the log end, and goes back only with a truncation. Leader epoch and
-partition epoch never go back. Source: Kafka's Partition; KIP-101, KIP-497, KIP-903, KIP-966."""
+For example, a leader has synced its log up to offset 10. Its followers B and C are in the ISR, and last fetched from 9
+and 6. `min.insync.replicas` is 2.
+
+| What happens                                    | High watermark | Why                                          |
+|-------------------------------------------------|----------------|----------------------------------------------|
+| (the start)                                     | 6              | C has the least                              |
+| C lags too long; the leader proposes to drop it | 6              | The controller may still have C in the ISR   |
+| The controller responds that C has left         | 6              | C may have become an eligible leader replica |
+| The metadata shows that it has not              | 9              | Only B and the leader count                  |
+| B leaves the ISR too                            | 9              | One replica is too few, although it has 10   |
+
+Invariants: the high watermark never advances beyond the log end, and goes back only if the log gets shorter. Leader
+epoch and partition epoch never go back. Only a leader proposes an ISR, and one at a time.
+
+Source: Kafka's Partition; KIP-101, KIP-497, KIP-903, KIP-966."""
 
 from __future__ import annotations
 
@@ -374,6 +387,9 @@ class Replica:
     # -- the ISR
 
     def _propose(self, isr: tuple[int, ...], own_broker_epoch: int) -> IsrProposal:
+        assert self.is_leader, (
+            f"{isr} is proposed by a follower of {self.leader} in epoch {self.leader_epoch}"
+        )
         assert self.proposal is None, f"{isr} is proposed while {self.proposal} has no response"
         members = []
         for broker_id in isr:
@@ -385,6 +401,9 @@ class Replica:
         return self.proposal
 
     def _set_isr(self, isr: tuple[int, ...], partition_epoch: int) -> None:
+        assert partition_epoch >= self.partition_epoch, (
+            f"the partition epoch would go back from {self.partition_epoch} to {partition_epoch}"
+        )
         self.isr = isr
         self.partition_epoch = partition_epoch
         self._recompute_in_sync()

@@ -7,6 +7,11 @@ librdkafka then bumps its epoch and rewrites all unacknowledged batches, in ever
 So they get a retriable error, until REPEATED_WITHIN_MS after both the first gap and the last refused batch. Then a
 known producer gets the real error, because it must learn of a real loss.
 
+For example, a producer has the batches with sequences 5, 6 and 7 in flight, and its last one in the log has 4. Batch 5
+gets NOT_ENOUGH_REPLICAS. The ISR then grows, and 6 and 7 arrive with a gap, so they get a retriable error too. The
+producer sends 5, 6 and 7 again, and all are appended. If it has given 5 up and repeats only 6, it gets the real error
+after two seconds.
+
 A producer that the log has no state for may only have been quiet until its id expired. Clients retry their oldest batch
 first, so the leader accepts the earliest batch that it has refused as soon as it comes again. After `_SETTLED_MS` no
 batch can still wait at a former leader, and such a producer is accepted at once, unless this leader has refused it.

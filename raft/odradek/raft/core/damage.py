@@ -169,6 +169,11 @@ def may_count_again(configuration: Configuration, lost: int, is_holder: Callable
 
     It may have forgotten votes and acknowledgements. So every majority that used one must include a voter that would
     reject an older leader: one that lost nothing and has a current-term entry from after the loss (`is_holder`).
+
+    For example, of the voters 1 to 5, node 5 has lost its log, and leader 1 has refilled it. Before the loss, node 5
+    may have voted in a newer term for node 3, which node 4 did too. If only nodes 1 and 2 are holders, counting node 5
+    would let leader 1 commit with {1, 2, 5}, while node 3 leads. Once node 3 or 4 is a holder too, the other two voters
+    cannot have elected a newer leader. So it takes 3 holders among 5 voters, and 2 among 3 or 4.
     """
     halves = (configuration.incoming, configuration.outgoing)
     return all(_shuts_out(half, lost, is_holder) for half in halves if half)

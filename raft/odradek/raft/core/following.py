@@ -156,6 +156,9 @@ class FollowerState:
         if not incoming.add(chunk):
             return SnapshotProgress(sender, to, term, chunk.index, incoming.next_offset)
         data = incoming.take()
+        assert len(data) == chunk.total, (
+            f"the snapshot at {chunk.index} has {len(data)} of {chunk.total} bytes"
+        )
         if log.term_at(chunk.index) == chunk.index_term:
             # The entries are all here; only the news that they are committed was missing.
             log.commit_to(chunk.index)

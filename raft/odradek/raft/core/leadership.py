@@ -139,6 +139,9 @@ class LeaderState:
         return True
 
     def _append_configuration(self, configuration: Configuration, now_ms: int) -> None:
+        assert self._membership.index <= self._log.commit, (
+            f"a change of members while that at {self._membership.index} is beyond the commit {self._log.commit}"
+        )
         entry = Entry(self._term, CONFIGURATION, encode_configuration(configuration))
         self._log.append([entry])
         self._membership.replace_from(self._log.last_index, [entry])

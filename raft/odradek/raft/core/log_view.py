@@ -1,7 +1,7 @@
 """The Raft log in memory: the entries after the last snapshot, and how far they are durable, committed and applied.
 
-Invariants: base_index <= applied <= commit <= last_index, and durable_index <= last_index. Only `reset` moves the
-commit and applied indexes back, and a committed entry is never truncated. Source: Raft thesis 3.5, 5.1.
+Invariants: base_index <= applied <= commit <= last_index, and durable_index <= written_index <= last_index. The commit
+and applied indexes never go back, and a committed entry is never truncated. Source: Raft thesis 3.5, 5.1.
 """
 
 from collections import deque
@@ -117,6 +117,9 @@ class LogView:
         """Note that all writes up to `number` are synced."""
         while self._writes and self._writes[0][0] <= number:
             self.durable_index = max(self.durable_index, self._writes.popleft()[1])
+        assert self.durable_index <= self.written_index <= self.last_index, (
+            f"durable {self.durable_index}, written {self.written_index}, last {self.last_index}"
+        )
 
     def take_committed(self, bytes_max: int) -> tuple[int, list[Entry]]:
         """Return (first index, entries) of the next committed entries to apply, and count them as applied."""
@@ -125,6 +128,9 @@ class LogView:
             return first, []
         entries = self.entries(first, self.commit, bytes_max)
         self.applied += len(entries)
+        assert self.base_index <= self.applied <= self.commit <= self.last_index, (
+            f"base {self.base_index}, applied {self.applied}, commit {self.commit}, last {self.last_index}"
+        )
         return first, entries
 
     def last_possible_match(self, index: int, term: int) -> tuple[int, int]:
@@ -152,7 +158,7 @@ class LogView:
             return
         assert index <= self.applied, f"compaction to {index} beyond the applied entries {self.applied}"
         term = self.term_at(index)
-        assert term is not None
+        assert term is not None, f"compaction to {index} beyond the last entry {self.last_index}"
         del self._entries[: index - self.base_index]
         self.base_index, self.base_term = index, term
         # The snapshot makes these entries durable, even if their own write is not synced yet.

@@ -1,7 +1,9 @@
 """A Raft leader's record of one follower's log, and the flow control of appends to that follower.
 
-match_index < next_index, and match_index only grows, unless the follower reports that it lost its log. Source: Raft
-thesis 3.5, 10.2.1; the names of the states are those of etcd's `tracker`.
+Invariants: match_index < next_index. match_index only grows, unless the follower reports that it lost its log. It is
+then 0 until the follower has recovered, so that the follower counts towards no quorum.
+
+Source: Raft thesis 3.5, 10.2.1; the names of the states are those of etcd's `tracker`.
 """
 
 from collections import deque
@@ -66,6 +68,10 @@ class PeerProgress:
 
     def on_contact(self, now_ms: int, last_index: int) -> None:
         """Note the time of a response, after it was handled. `last_index` is the end of the leader's log."""
+        assert self.match_index < self.next_index, f"match {self.match_index}, next {self.next_index}"
+        assert not (self.recovery_index and self.match_index), (
+            f"a follower counts up to {self.match_index}, although it lost its log before {self.recovery_index}"
+        )
         self.contact_ms = now_ms
         self.was_heard = True
         if self.match_index >= last_index:
@@ -155,7 +161,7 @@ class PeerProgress:
         if self.snapshot is not None:
             if index >= self.snapshot.index:
                 self._enter(ProgressState.PROBE)
-                self.next_index = index + 1
+                self.next_index = max(index, self.match_index) + 1
         elif index >= self.next_index:
             self.next_index = index + 1
             self.probe_sent = False

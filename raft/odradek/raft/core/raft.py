@@ -414,6 +414,7 @@ class Raft:
         return self.role == Role.LEADER or (self.leader_id != NO_NODE and self._election.has_lease(now_ms))
 
     def _become_follower(self, term: int, now_ms: int | None) -> None:
+        assert term >= self.term, f"the term would go back from {self.term} to {term}"
         if term > self.term:
             self.term, self._vote = term, NO_NODE
         if self._leadership is not None:
@@ -448,6 +449,7 @@ class Raft:
         self._now.extend(pre_vote_requests(self.node_id, self.configuration, self.term + 1, self.log))
 
     def _become_candidate(self, now_ms: int, *, is_transfer: bool) -> None:
+        assert not self._following.damaged, f"node {self.node_id} campaigns after a loss: {self.hard_state}"
         self._become_follower(self.term, now_ms)
         self.role = Role.CANDIDATE
         self.term += 1
@@ -466,6 +468,9 @@ class Raft:
             self._become_leader(now_ms)
 
     def _become_leader(self, now_ms: int) -> None:
+        assert self._vote == self.node_id and self.leader_id == NO_NODE, (
+            f"node {self.node_id} wins term {self.term}, with a vote for {self._vote} and the leader {self.leader_id}"
+        )
         self.role = Role.LEADER
         self.leader_id = self.node_id
         lacking = self._election.needed_incomplete(self.configuration)
@@ -510,6 +515,9 @@ class Raft:
         is_free = may_vote(self.hard_state, self.leader_id, message.sender)
         granted = is_free and accepts_log(self.config, self.log, message)
         if granted:
+            assert self._vote in (NO_NODE, message.sender), (
+                f"two votes in term {self.term}: for {self._vote} and for {message.sender}"
+            )
             self._vote = message.sender
             self._election.reset_deadline(now_ms)
         incomplete = self._following.incomplete

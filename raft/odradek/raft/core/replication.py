@@ -95,6 +95,9 @@ class RaftReplicator:
                 lambda voter: progress[voter].match_index if voter in progress else own
             )
         if index > self._log.commit and self._log.term_at(index) == self._term:
+            assert index >= self.term_start_index, (
+                f"commit of {index} in term {self._term}, which begins at {self.term_start_index}"
+            )
             return index
         return self._log.commit
 
@@ -182,7 +185,7 @@ class RaftReplicator:
 
     def _next_chunk(self, voter: int, progress: PeerProgress) -> ChunkToSend:
         snapshot, offset = progress.snapshot, progress.snapshot_offset
-        assert snapshot is not None
+        assert snapshot is not None, f"node {voter} is sent a chunk in state {progress.state!r}"
         progress.probe_sent = True
         length = min(self._config.snapshot_chunk_bytes, snapshot.size - offset)
         return ChunkToSend(

@@ -70,6 +70,9 @@ class LeaderEpochCache:
             return False
         keep = min(bisect_left(epochs, epoch), bisect_left(starts, start_offset))
         del epochs[keep:], starts[keep:]
+        assert not keep or (epochs[-1] < epoch and starts[-1] < start_offset), (
+            f"epoch {epoch} at offset {start_offset} follows epoch {epochs[-1]} at offset {starts[-1]}"
+        )
         self.latest_epoch = epoch
         epochs.append(epoch)
         starts.append(start_offset)
@@ -92,6 +95,10 @@ class LeaderEpochCache:
 
         The latest epoch ends at the log end. An epoch above it is unknown: (-1, -1). An epoch below the first known one
         is returned unchanged, with the start offset of that first one.
+
+        For example, a leader has epoch 1 from offset 0 and epoch 3 from offset 5. A follower's log has epoch 1 from 0,
+        and epoch 2 from 4 up to its end at 7. It asks for epoch 2, and gets (1, 5). Its own epoch 1 ends at 4, which is
+        the lower of the two ends, so it truncates to 4.
         """
         epochs = self._epochs
         starts = self._starts

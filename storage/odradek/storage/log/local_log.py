@@ -221,7 +221,9 @@ class LocalLog:
         active = self.active
         base_offset = offsets.log_end
         size = len(records)
-        assert self._submitted <= self._covered <= base_offset, (self._submitted, self._covered, base_offset)
+        assert offsets.durable_end <= self._submitted <= self._covered <= base_offset, (
+            f"{self.path} is submitted up to {self._submitted} and covered up to {self._covered}: {offsets}"
+        )
 
         # A sync of the journal can stand in for one of the segment only if it leaves out no earlier write.
         may_use_journal = self._covered == base_offset
@@ -447,6 +449,9 @@ class LocalLog:
 
     def on_flushed(self, end_offset: int, generation: int) -> None:
         """Called by the flusher after a sync. `Journal.report` advances the flushed offset and calls `on_flush`."""
+        assert end_offset <= self._submitted or generation != self.segments.generation, (
+            f"{self.path} is flushed up to {end_offset}, but submitted only up to {self._submitted}"
+        )
         self._journal.report([(self, end_offset, generation)])
 
     def _shorten(self, end: int, *, has_removed: bool) -> None:
@@ -629,6 +634,7 @@ class LocalLog:
             self.open_active()
         except DiskFullError:  # the next append tries again
             # There is no record to sync, and no file whose sync would say so.
+            self._submitted = self._covered = offset
             self.offsets.reset_ends(offset, offset)
 
     def drop_swap_mark(self) -> Steps[None]:

@@ -1,8 +1,11 @@
 """Writes a loaded log's producer snapshots and transaction index, and restores both after truncation or loss.
 
-Invariant: every closed segment has a snapshot as of its end, named by the next segment's base offset, and at most one
-more lies inside the active segment. Compaction removes all snapshots before the end of what it has cleaned. The
-snapshot at the first segment's base offset is the only trace of the producers whose batches have left the disk.
+A segment gets a snapshot as of its end when it is closed, named by the next segment's base offset. A snapshot inside
+the active segment stays until the next is written. A crash may lose snapshots, and compaction removes all before the
+end of what it has cleaned. The snapshot at the first segment's base offset is the only trace of the producers whose
+batches have left the disk.
+
+Invariant: no snapshot lies past the log end.
 
 Source: Kafka's ProducerStateManager.
 """
@@ -143,6 +146,7 @@ class StoredProducers:
         local = self._local
         end = local.end_offset
         old = self.offset
+        assert old <= end, f"{local.path} ends at offset {end}, and has a snapshot at {old}"
         if old == end == local.segments[0].base_offset:
             return  # a power cut can tear a replaced file, and no batches could rebuild this one
         snapshot = self.state.snapshot(self.aborts.summary(), all_batches=all_batches)

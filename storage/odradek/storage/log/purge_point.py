@@ -5,6 +5,10 @@ key, or never learn how a transaction ended. So a follower may fetch offsets bel
 purge point has not changed since the follower's log was empty. Otherwise the follower empties its log, and adopts the
 leader's purge point (`replication/follower/catch_up` in the node). Each purge gives a log a new one.
 
+For example, a key has a record at offset 3 and its tombstone at 8. A follower copies the log up to 5, and goes down.
+The leader compacts both away, and its purge point becomes 9. If the follower went on from 5, it would keep the key for
+good. But 5 is below a purge point that the follower does not have, so it copies the log from the start.
+
 The file is synced before the purge, and on a follower before the next append. It has one line: offset, time, node id
 and their CRC-32C. Without an intact file, a log that may have been compacted counts as purged to its end.
 """

@@ -33,6 +33,7 @@ def _cause_of_death(span: Span) -> DiscardReason:
 def revive(queue: ShareQueue, offset: int) -> None:
     """Make a dead record ready again. One that has expired would die again at once, and so is discarded."""
     (span,) = queue.open.isolate(offset, offset + 1)
+    assert span.state == ARCHIVING, f"{span} is not dead"
     if span.reason == EXPIRED:
         queue.discard(span, DiscardReason.EXPIRED)
     else:

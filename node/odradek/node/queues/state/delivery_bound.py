@@ -3,7 +3,21 @@
 No delivery waits for its lock to be stored. Instead each write has a delivery bound: for each lane, a cursor that is a
 little ahead of the deliveries. The leader delivers only records that the stored bound has passed. The writes that store
 acknowledgements also advance the bound, so a fetch waits for a write only if deliveries speed up, or go to another
-lane.
+lane. A *lane* has the records of one priority and tenant, and its *cursor* is a position among them.
+
+For example, a queue has one lane with 1,000 records, none of them delayed, and a stored bound of 32.
+
+| What happens                                | Stored bound | Result                                                |
+|---------------------------------------------|--------------|-------------------------------------------------------|
+| A fetch locks offsets 0 to 9                | 32           | They are delivered at once                            |
+| A write stores their acknowledgements       | 82           | 10 were locked, so it lies 32 + 4 * 10 past offset 10 |
+| A fetch locks 10 to 59                      | 82           | They are delivered at once                            |
+| A fetch locks 60 to 99                      | 82           | They are put back, and the fetch waits for a write    |
+| The leader crashes before that is stored    | 82           | The next leader flags 10 to 81 as `redelivered`       |
+
+Without a bound it would have to flag 10 to 999. It flags 60 to 81 needlessly, but misses no record that was delivered.
+
+Invariants: the bound only advances, and each new one lies past all records that were locked before it.
 """
 
 from __future__ import annotations
@@ -68,6 +82,9 @@ class DeliveryBound:
             if self._has_room(lane, max(reached, log.end_offset) + count - _RECORDS_AHEAD_MIN // 2, log):
                 continue
             ahead = self._ahead(lane, reached, count, log)
+            assert ahead.offset >= reached, (
+                f"lane {lane} is locked up to {reached}, beyond its new bound {ahead}"
+            )
             self._written[lane] = covering(ahead, self._written.get(lane, ahead))
         if self._written != self._stored:
             self._queue.progress.delivery_bound = flattened(self._written)

@@ -4,7 +4,7 @@ A *hosted member* is one that a node runs for its clients: a subscription for al
 node, or a worker for one gRPC client. Invariants:
 
 1. While there is a hosted member, the queue's progress says `has_hosted_members`. The next leader then waits for
-   members to reclaim their locks.
+   members to reclaim their locks. Only a leader's last write, which has all locks, says otherwise.
 2. A member is absent only until its first request after the load.
 
 A call may bring the queue's `next_unlock_ms` forward.

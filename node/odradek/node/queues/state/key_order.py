@@ -4,12 +4,17 @@ A `KeyLine` has the records of one key (in SQS, one message group), and only its
 
 None of this is stored: a leader reads the keys from its log (`look_ahead`). Invariants:
 
-1. A record is in `unread` until its key is read and `join` has put it into that key's line. It is not delivered before.
+1. A record is in `unread` until its key is read and `join` has put it into that key's line. It is not delivered before,
+   but a member may reclaim its lock.
 2. The first record of a line stays the first. The others are in the order of their offsets.
 3. A finished record leaves its line only when it is stored as finished. Otherwise the next leader could deliver it
    again after the next record of its key.
 4. If a record is finished before its key is read, nobody knows which record must wait for it. So no record joins a line
    until that record is stored as finished.
+
+For example, offsets 0 to 3 have the keys A, B, A and A. The lines are A: [0, 2, 3] and B: [1], so 0 and 1 are
+delivered. A member accepts 0, which stays the first of its line. If 2 were delivered now and the leader crashed, the
+next leader would deliver 0 again, after 2. So 0 leaves when a write has stored its end, and only then is 2 delivered.
 
 So stored state, backups and workers are the same as for any queue, and the order can be turned on and off. The cost is
 one write to the coordinator between two records of a key, and a look-ahead that one key's backlog can fill. An index of
@@ -194,17 +199,18 @@ class KeyOrder:
         assert write <= self._writes_stored, (offset, write, self._writes_stored)
         line = self._line_of.pop(offset)
         assert line is not None, offset
-        if len(line.offsets) == 1:
+        at = 0 if line.offsets[0] == offset else bisect_left(line.offsets, offset, lo=1)
+        assert line.offsets[at] == offset, (
+            f"offset {offset} leaves a line that has {line.offsets[at]} in its place"
+        )
+        del line.offsets[at]
+        if not line.offsets:
             del self._lines[line.key]
             return None
         self.waiting -= 1
         if self.waiting < _FULL_PART * WAITING_MAX:
             self.is_full = False
-        if line.offsets[0] == offset:
-            del line.offsets[0]
-            return line.offsets[0]
-        del line.offsets[bisect_left(line.offsets, offset, lo=1)]
-        return None
+        return line.offsets[0] if at == 0 else None
 
     def longest_line(self) -> KeyLine | None:
         return max(self._lines.values(), key=lambda line: len(line.offsets), default=None)

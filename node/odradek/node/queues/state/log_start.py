@@ -21,7 +21,7 @@ def discard_untaken(queue: ShareQueue, log: LogMoment) -> Steps[int]:
     """Move the first offset to the log start, by the index. No cursor may move meanwhile. Raises DiskError."""
     index = log.queue_index
     first = queue.progress.first_offset
-    assert index is not None
+    assert index is not None, f"{queue.topic} has no index"
     yield from sweep_open(queue, index, log.start_offset, 0)
     gone = yield from index.backlog(selection_of(queue), log.start_offset, 0)
     if queue.progress.first_offset != first:

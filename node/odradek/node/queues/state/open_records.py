@@ -125,6 +125,7 @@ class OpenRecords:
 
     def keep_order(self, order: KeyOrder | None) -> None:
         """Begin to keep the records in these lines, which are empty. With None, unblock all."""
+        assert order is None or not order.unread, f"new lines have the unread offsets {order.unread}"
         self.order = order
         self.ready.clear()
         self.blocked = 0 if order is None else self.counts[READY]
@@ -170,6 +171,7 @@ class OpenRecords:
         self.changed.append((span.first, span.end))
 
     def move(self, span: Span, state: int, due_ms: int = 0, reason: str = "") -> None:
+        assert state != ACQUIRED, f"{span} is locked without `acquire`"
         self.changed.append((span.first, span.end))
         self._unindex(span)
         span.state = state
@@ -217,6 +219,7 @@ class OpenRecords:
     def acquire(self, span: Span, end: int) -> Span:
         """Return the records of a READY span below `end` as an ACQUIRED one. The remainder stays in `ready`."""
         assert span.state == READY and span.first < end, f"{span} has no ready record below {end}"
+        assert not span.is_blocked, f"{span} is acquired before the earlier records of its key"
         if end < span.end:
             rest = span
             span = Span(rest.first, end, rest.lane, READY, rest.deliveries, 0, rest.is_redriven)
@@ -240,6 +243,7 @@ class OpenRecords:
     def _split(self, span: Span, offset: int) -> Span:
         """End a span at `offset`, and return the new span of its further records."""
         assert span.first < offset < span.end, f"{offset} is not inside {span}"
+        assert not span.blames, f"{span} has blames and several records"
         rest = Span(
             offset,
             span.end,
@@ -396,7 +400,9 @@ class OpenRecords:
             del self.acquired[span]
             self.acquired_in_lane[span.lane] -= size
         elif state == BACKING_OFF:
-            del self.backing_off[bisect_left(self.backing_off, _DUE(span), key=_DUE)]
+            at = bisect_left(self.backing_off, _DUE(span), key=_DUE)
+            assert self.backing_off[at] is span, f"{span} is out of order, after a change of its due time"
+            del self.backing_off[at]
             if span.is_in_flight:
                 self.in_flight -= size
                 self.acquired_in_lane[span.lane] -= size
@@ -404,7 +410,9 @@ class OpenRecords:
                 self.failed_in_lane[span.lane] -= size
         else:
             self.failed_in_lane[span.lane] -= size
-            del self.archiving[bisect_left(self.archiving, _DUE(span), key=_DUE)]
+            at = bisect_left(self.archiving, _DUE(span), key=_DUE)
+            assert self.archiving[at] is span, f"{span} is out of order, after a change of its rank"
+            del self.archiving[at]
             self.reason_characters -= len(span.reason)
 
 
