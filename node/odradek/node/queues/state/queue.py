@@ -2,7 +2,8 @@
 
 A record is taken when a cursor has passed it, and then *open* until it is finished. A topic with a queue index has a
 cursor for each lane (`storage/queue`); any other has one. Invariants:
-1. A record is taken once. Only a redrive opens a finished record again.
+1. A record is taken once, so cursors only advance. Only a redrive opens a finished record again. A reset or a truncated
+   log takes the cursors back when the queue is loaded (`stored`).
 2. `take_update` returns the cursors together with all records that they have taken, so a crash loses none.
 3. An open record has one state, and so at most one member.
 4. A message ends by a member's ACCEPT, by `finish_forwarded`, or with a `DiscardReason` that is counted.
@@ -353,6 +354,7 @@ class ShareQueue:
     def lock(self, span: Span, member_id: str, now_ms: int, end: int = NEVER) -> Span:
         """Lock the records of a span below `end`, and return the span that is locked."""
         if span.state != READY:  # the lock is reclaimed
+            assert span.state in (BACKING_OFF, REDRIVEN), f"{member_id} locks {span}, which is locked or dead"
             self.open.move(span, READY)
         if span.is_blocked:  # the lock is reclaimed, too
             self.open.unblock(span)
@@ -422,7 +424,7 @@ class ShareQueue:
 
     def _may_take(self, lane: int, log: LogMoment) -> bool:
         """Whether a lane may have records to take. If not, note when its next delayed one is due."""
-        assert log.queue_index is not None
+        assert log.queue_index is not None, f"{self.topic} has the lane {lane}, and no index"
         due_ms = self._lane_due_ms.get(lane, 0)
         at = self.cursors[lane].offset
         if log.wall_ms >= due_ms or (at < log.queue_index.lanes.get(lane, 0) and at < log.end_offset):
@@ -488,6 +490,9 @@ class ShareQueue:
                 self._lane_due_ms[lane] = taken.next_ms
                 self.next_ms = min(self.next_ms, taken.next_ms)
             return False
+        assert taken.cursor.offset >= cursor.offset and taken.cursor.due_ms >= cursor.due_ms, (
+            f"the cursor of lane {lane} would go back from {cursor} to {taken.cursor}, and take records twice"
+        )
         ranges = taken.ranges
         if self.skipped.cancelled or self.skipped.sweeps:
             ranges = index.without(self.skipped, ranges)
@@ -749,6 +754,9 @@ class ShareQueue:
 
     def pass_to(self, offset: int, passed: int) -> None:
         """Raise the first offset over `passed` untaken offsets. The caller has counted the messages among them."""
+        assert offset >= self.progress.first_offset, (
+            f"the first offset would go back from {self.progress.first_offset} to {offset}, and records be taken twice"
+        )
         self.progress.first_offset = offset
         self.progress.accounted += passed
         self.has_progressed = True
