@@ -65,13 +65,6 @@ OWN_APIS = {
     10047: "ReadObject",
 }
 """Odradek's own requests, whose messages are written by hand."""
-RELEASED_NAMES = {
-    10013: "ChangeAmqp",
-    10019: "ShareRoster",
-    10033: "Borrow",
-    10034: "SettleLoans",
-}
-"""The names that metrics and the audit log show. Each comes first in `ApiKey`, and so is the `name` of its key."""
 OWN_MODULES = {
     10033: "receiving",
     10034: "receiving",
@@ -663,9 +656,6 @@ def write_index(definitions: dict[str, Facts], family_of: dict[int, str], source
             f'    {key}: ("{name}", "{family_of[key]}", {first}, {last or first}, {flexible}, {unstable}),'
         )
     for key, name in OWN_APIS.items():
-        if key in RELEASED_NAMES:
-            released = snake(RELEASED_NAMES[key]).upper()
-            members.append(f"    {released} = {key}")
         members.append(f"    {snake(name).upper()} = {key}")
         module = OWN_MODULES.get(key, "between_nodes")
         rows.append(f'    {key}: ("{name}", "{module}", 0, 0, 0, False),')

@@ -2,9 +2,7 @@
 
 Enums become lower-case strings without their prefix ("stable", "preparing_rebalance"); absent numbers become None. The
 module loads no generated code. It uses named tuples because every command defines all of these classes at its start,
-and defining a dataclass takes a millisecond or more.
-
-Programs may unpack or compare these tuples, so a released one gets no more items: see `ExtendedTuple`."""
+and defining a dataclass takes a millisecond or more. Programs read the fields by name, so a tuple may get more."""
 
 from __future__ import annotations
 
@@ -12,7 +10,6 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from odradek.client.errors import OdradekError, from_proto
-from odradek.common.extended_tuple import ExtendedTuple
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
@@ -27,8 +24,8 @@ if TYPE_CHECKING:
 ValueT = TypeVar("ValueT")
 
 
-class _TopicItems(NamedTuple):
-    """The items of a `Topic` as a tuple."""
+class Topic(NamedTuple):
+    """A topic with its partition count, replication factor and settings."""
 
     name: str
     topic_id: bytes
@@ -39,11 +36,6 @@ class _TopicItems(NamedTuple):
     #: The settings that were set for this topic. `list_topics` leaves this field empty unless you pass
     #: `include_configs=True`.
     configs: Mapping[str, str]
-
-
-class Topic(ExtendedTuple, _TopicItems):
-    """A topic with its partition count, replication factor and settings."""
-
     #: How many replicas must be in sync for the topic to accept writes with `acks="all"`. The value is 0 unless it
     #: comes from `list_topics(include_configs=True)`, and -1 if you lack permission to read the topic's settings.
     min_in_sync_replicas: int = 0
@@ -156,20 +148,15 @@ class Subtopology(NamedTuple):
     source_topics: tuple[str, ...]
 
 
-class _GroupMemberItems(NamedTuple):
-    """The items of a `GroupMember` as a tuple."""
+class GroupMember(NamedTuple):
+    """A member of a group, with its assigned partitions. The fields about tasks apply only to Kafka Streams, a Java
+    library for processing records."""
 
     member_id: str
     instance_id: str
     client_id: str
     client_host: str
     partitions: tuple[tuple[str, int], ...]
-
-
-class GroupMember(ExtendedTuple, _GroupMemberItems):
-    """A member of a group, with its assigned partitions. The fields about tasks apply only to Kafka Streams, a Java
-    library for processing records."""
-
     #: A counter that rises as the member takes part in rebalances. The value -2 means that a member with a fixed name
     #: (`instance_id`) has left, and the group is keeping its partitions in case it returns.
     epoch: int = 0
@@ -231,23 +218,7 @@ class GroupRebalance(NamedTuple):
     moves: tuple[RebalanceMove, ...]
 
 
-class _GroupItems(NamedTuple):
-    """The items of a `Group` as a tuple."""
-
-    group_id: str
-    #: What the group is doing now, as one of the states listed above.
-    state: str
-    protocol_type: str
-    #: The strategy that divides the partitions among the members.
-    assignor: str
-    #: The node that manages the group.
-    coordinator_id: int
-    #: A counter that every rebalance increases.
-    generation: int
-    members: tuple[GroupMember, ...] = ()
-
-
-class Group(ExtendedTuple, _GroupItems):
+class Group(NamedTuple):
     """The description of a consumer group or queue. Use `get_group` to get all fields, because `list_groups` does not
     report the members or anything about rebalances.
 
@@ -269,6 +240,17 @@ class Group(ExtendedTuple, _GroupItems):
     * "share": a queue, whose members are its workers.
     * "streams": the running instances of an application that uses the Java library Kafka Streams."""
 
+    group_id: str
+    #: What the group is doing now, as one of the states listed above.
+    state: str
+    protocol_type: str
+    #: The strategy that divides the partitions among the members.
+    assignor: str
+    #: The node that manages the group.
+    coordinator_id: int
+    #: A counter that every rebalance increases.
+    generation: int
+    members: tuple[GroupMember, ...] = ()
     #: The kind of group, as one of the types listed above.
     type: str = "classic"
     #: The value that `generation` had when the coordinator last decided which member gets which partitions.
@@ -281,8 +263,8 @@ class Group(ExtendedTuple, _GroupItems):
     subtopologies: tuple[Subtopology, ...] = ()
 
 
-class _GroupOffsetItems(NamedTuple):
-    """The items of a `GroupOffset` as a tuple."""
+class GroupOffset(NamedTuple):
+    """The committed offset of a group in one partition, with its lag."""
 
     topic: str
     partition: int
@@ -292,23 +274,15 @@ class _GroupOffsetItems(NamedTuple):
     metadata: str
     #: The offset after the partition's last readable record, or -1 if the leader is unreachable.
     high_watermark: int
-
-
-class GroupOffset(ExtendedTuple, _GroupOffsetItems):
-    """The committed offset of a group in one partition, with its lag."""
-
     #: The age of the first unread record: 0 if there is none, None if it is not known or was not asked for.
     lag_ms: int | None = None
-    #: How many records are left to read, or None if the node did not report the number. Use `lag` instead, which
-    #: computes the number if the node does not report it.
+    #: How many records are left to read, or None if the number is unknown. `lag` is the same.
     lag_records: int | None = None
 
     @property
     def lag(self) -> int | None:
         """How many records the group has left to read, or None if the number is unknown."""
-        if self.lag_records is not None:
-            return self.lag_records
-        return None if self.high_watermark < 0 else max(0, self.high_watermark - self.offset)
+        return self.lag_records
 
 
 class Transaction(NamedTuple):
@@ -346,8 +320,8 @@ class Listener(NamedTuple):
     port: int
 
 
-class _ClusterNodeItems(NamedTuple):
-    """The items of a `ClusterNode` as a tuple."""
+class ClusterNode(NamedTuple):
+    """A broker of the cluster: whether it is running, and how many partitions it leads and stores."""
 
     node_id: int
     alive: bool
@@ -355,18 +329,13 @@ class _ClusterNodeItems(NamedTuple):
     leader_count: int
     replica_count: int
     listeners: tuple[Listener, ...] = ()
-
-
-class ClusterNode(ExtendedTuple, _ClusterNodeItems):
-    """A broker of the cluster: whether it is running, and how many partitions it leads and stores."""
-
     #: The ids of the other nodes that were started together with this node by `odradek start --processes`, which runs
     #: several nodes on one machine.
     same_host_ids: tuple[int, ...] = ()
 
 
-class _ClusterItems(NamedTuple):
-    """The items of a `Cluster` as a tuple."""
+class Cluster(NamedTuple):
+    """A summary of the cluster as one node sees it: controller, brokers, and counts of unhealthy partitions."""
 
     cluster_id: str
     #: The node id of the active controller, or -1 if there is no active controller.
@@ -384,11 +353,6 @@ class _ClusterItems(NamedTuple):
     #: The current time on the responding node, or 0 if not reported.
     time_ms: int
     nodes: tuple[ClusterNode, ...] = ()
-
-
-class Cluster(ExtendedTuple, _ClusterItems):
-    """A summary of the cluster as one node sees it: controller, brokers, and counts of unhealthy partitions."""
-
     #: The responding node's HTTP port for the web console and the schema registry, or 0 if none is reported.
     http_port: int = 0
     http_tls: bool = False
@@ -418,8 +382,8 @@ class NodeCondition(NamedTuple):
     unreachable_peers: tuple[UnreachablePeer, ...] = ()
 
 
-class _NodeStatusItems(NamedTuple):
-    """The items of a `NodeStatus` as a tuple."""
+class NodeStatus(NamedTuple):
+    """The roles and status of one node."""
 
     node_id: int
     is_broker: bool
@@ -438,11 +402,6 @@ class _NodeStatusItems(NamedTuple):
     #: True if the node's settings name no other controller. If such a node loses its data, it starts a new, empty
     #: cluster instead of rejoining this cluster.
     founds_alone: bool
-
-
-class NodeStatus(ExtendedTuple, _NodeStatusItems):
-    """The roles and status of one node."""
-
     #: What the node reports about itself, also if it runs behind a cut link and so is not `reachable`. None if no
     #: report arrived.
     condition: NodeCondition | None = None
@@ -625,7 +584,7 @@ def value_of(cls: Callable[..., ValueT], message: Message, **given: Any) -> Valu
     """Build `cls` from the same-named fields of `message`; `given` overrides fields. Lists become tuples."""
     values = {}
     names: tuple[str, ...] = cls._fields  # type: ignore[attr-defined]
-    for name in dict.fromkeys((*names, *cls.__annotations__)):
+    for name in names:
         value = given[name] if name in given else getattr(message, name)
         is_plain = isinstance(value, str | bytes | int | float | tuple | dict | OdradekError)
         values[name] = value if value is None or is_plain else tuple(value)

@@ -12,7 +12,6 @@ from odradek.client.descriptions import ValueT, enum_text, error_of, value_of
 from odradek.client.errors import OdradekError
 from odradek.client.records import ConsumerRecord
 from odradek.client.text.wording import counted
-from odradek.common.extended_tuple import ExtendedTuple
 from odradek.proto.message_ids import format_message_id
 
 if TYPE_CHECKING:
@@ -21,19 +20,14 @@ if TYPE_CHECKING:
     from odradek.v1 import queue_service_pb2 as pb
 
 
-class _CreatedQueueItems(NamedTuple):
-    """The items of a `CreatedQueue` as a tuple."""
+class CreatedQueue(NamedTuple):
+    """The result of `create_queue`."""
 
     #: Whether the call created the queue.
     created: bool
     topic: str
     #: The topic that receives the queue's dead letters, or "" if the queue discards them.
     dead_letter_topic: str
-
-
-class CreatedQueue(ExtendedTuple, _CreatedQueueItems):
-    """The result of `create_queue`."""
-
     #: How many messages that were already in the topic the new queue will not deliver. To have them delivered, create
     #: the queue with `start="earliest"`.
     skipped: int = 0
@@ -69,8 +63,8 @@ def skipped_text(name: str, queue: CreatedQueue) -> str:
     )
 
 
-class _QueueCountsItems(NamedTuple):
-    """The items of `QueueCounts` as a tuple."""
+class QueueCounts(NamedTuple):
+    """How many messages of a queue, or of one of its partitions, are in each state."""
 
     #: Messages that wait for a worker.
     ready: int
@@ -94,11 +88,6 @@ class _QueueCountsItems(NamedTuple):
     discarded: int
     #: The total number of unfinished messages and dead letters that retention or `delete_records` removed.
     lost: int
-
-
-class QueueCounts(ExtendedTuple, _QueueCountsItems):
-    """How many messages of a queue, or of one of its partitions, are in each state."""
-
     #: The size of the records that retention would delete, but that are kept because the queue has unfinished
     #: messages. Each replica uses this much disk space.
     held_bytes: int = 0
@@ -133,8 +122,9 @@ class QueueStop(NamedTuple):
     partial: bool
 
 
-class _QueuePartitionItems(NamedTuple):
-    """The items of a `QueuePartition` as a tuple."""
+class QueuePartition(NamedTuple):
+    """The message counts of a queue in one partition. If the partition is unreachable, `error` is set and the counts
+    are 0."""
 
     topic: str
     partition: int
@@ -144,12 +134,6 @@ class _QueuePartitionItems(NamedTuple):
     #: Why the queue cannot write to its dead-letter topic, or "" if there is no such problem.
     dead_letter_error: str
     error: OdradekError | None
-
-
-class QueuePartition(ExtendedTuple, _QueuePartitionItems):
-    """The message counts of a queue in one partition. If the partition is unreachable, `error` is set and the counts
-    are 0."""
-
     #: Whether the partition has reached its part of the queue's length limit.
     full: bool = False
     #: The first 64 bytes of the key whose waiting messages keep an ordered queue from reaching further messages, or
@@ -159,24 +143,20 @@ class QueuePartition(ExtendedTuple, _QueuePartitionItems):
     stop: QueueStop | None = None
 
 
-class _QueueWorkerItems(NamedTuple):
-    """The items of a `QueueWorker` as a tuple."""
+class QueueWorker(NamedTuple):
+    """A worker that is connected to a queue, with the partitions that it gets messages from."""
 
     member_id: str
     client_id: str
     client_host: str
     partitions: tuple[tuple[str, int], ...]
-
-
-class QueueWorker(ExtendedTuple, _QueueWorkerItems):
-    """A worker that is connected to a queue, with the partitions that it gets messages from."""
-
     #: In a queue with a single active consumer, whether this worker is that consumer. For other queues, it is False.
     active: bool = False
 
 
-class _AmqpBindingItems(NamedTuple):
-    """The items of an `AmqpBinding` as a tuple."""
+class AmqpBinding(NamedTuple):
+    """A routing rule of RabbitMQ (AMQP) clients. These clients publish to a named router, the `exchange`. The rule
+    forwards matching messages to `destination`, which names a queue or another exchange."""
 
     exchange: str
     destination: str
@@ -187,19 +167,14 @@ class _AmqpBindingItems(NamedTuple):
     #: The queue that gets the messages. The name is "" if the rule forwards to an exchange, or directly to a topic
     #: instead of a queue.
     queue: str
-
-
-class AmqpBinding(ExtendedTuple, _AmqpBindingItems):
-    """A routing rule of RabbitMQ (AMQP) clients. These clients publish to a named router, the `exchange`. The rule
-    forwards matching messages to `destination`, which names a queue or another exchange."""
-
     #: For an exchange of the type "x-consistent-hash", the destination's share of the routing keys, relative to the
     #: other bindings. For other exchanges, it is 0.
     weight: float = 0
 
 
-class _AmqpExchangeItems(NamedTuple):
-    """The items of an `AmqpExchange` as a tuple."""
+class AmqpExchange(NamedTuple):
+    """An exchange: a named router to which RabbitMQ (AMQP) clients publish messages. Its `bindings` are the rules that
+    decide which queues get each message."""
 
     virtual_host: str
     name: str
@@ -212,18 +187,12 @@ class _AmqpExchangeItems(NamedTuple):
     internal: bool
     arguments: Mapping[str, Any]
     bindings: tuple[AmqpBinding, ...]
-
-
-class AmqpExchange(ExtendedTuple, _AmqpExchangeItems):
-    """An exchange: a named router to which RabbitMQ (AMQP) clients publish messages. Its `bindings` are the rules that
-    decide which queues get each message."""
-
     #: The name of the policy that applies to the exchange, or "".
     policy: str = ""
 
 
-class _AmqpQueueItems(NamedTuple):
-    """The items of an `AmqpQueue` as a tuple."""
+class AmqpQueue(NamedTuple):
+    """The options with which a RabbitMQ (AMQP) client created a queue, and the rules that route messages to it."""
 
     virtual_host: str
     name: str
@@ -232,11 +201,6 @@ class _AmqpQueueItems(NamedTuple):
     exclusive: bool
     arguments: Mapping[str, Any]
     bindings: tuple[AmqpBinding, ...]
-
-
-class AmqpQueue(ExtendedTuple, _AmqpQueueItems):
-    """The options with which a RabbitMQ (AMQP) client created a queue, and the rules that route messages to it."""
-
     #: The name of the policy that applies to the queue, or "".
     policy: str = ""
     #: The arguments that are in effect: `arguments` merged with the policy's definition.
@@ -247,8 +211,11 @@ class AmqpQueue(ExtendedTuple, _AmqpQueueItems):
     consumer_timeout_ms: int = 0
 
 
-class _QueueItems(NamedTuple):
-    """The items of a `Queue` as a tuple."""
+class Queue(NamedTuple):
+    """A queue with its message counts, workers and settings. `Admin.create_queue` explains the settings.
+
+    If you lack the permission to view the queue's settings (DescribeConfigs), the settings and bindings are reported as
+    0 or empty. To grant this permission, write an ACL for a group with the queue's name."""
 
     name: str
     #: Maps each topic to its bindings, the patterns that select messages by `route`. If a topic has no bindings, the
@@ -264,14 +231,6 @@ class _QueueItems(NamedTuple):
     dead_letter_topic: str
     #: The settings that were set explicitly for this queue, rather than left at their defaults.
     configs: Mapping[str, str]
-
-
-class Queue(ExtendedTuple, _QueueItems):
-    """A queue with its message counts, workers and settings. `Admin.create_queue` explains the settings.
-
-    If you lack the permission to view the queue's settings (DescribeConfigs), the settings and bindings are reported as
-    0 or empty. To grant this permission, write an ACL for a group with the queue's name."""
-
     #: The options with which a RabbitMQ (AMQP) client created the queue, or None for any other queue. For an AMQP
     #: queue, `max_deliveries` is 32768 if the number of attempts is unlimited.
     amqp: AmqpQueue | None = None
@@ -295,8 +254,8 @@ class Queue(ExtendedTuple, _QueueItems):
         return any(one.full for one in self.partitions)
 
 
-class _PeekedMessageItems(NamedTuple):
-    """The items of a `PeekedMessage` as a tuple."""
+class PeekedMessage(NamedTuple):
+    """A message that `peek_queue` shows."""
 
     #: The message. For a dead letter, the topic, partition and offset say where the message was first published, not
     #: where its copy is in the dead-letter topic.
@@ -311,11 +270,6 @@ class _PeekedMessageItems(NamedTuple):
     reason: str
     #: The worker that holds the message.
     member_id: str
-
-
-class PeekedMessage(ExtendedTuple, _PeekedMessageItems):
-    """A message that `peek_queue` shows."""
-
     #: The metadata, such as the content type, that a RabbitMQ (AMQP) client sent with the message.
     amqp_properties: Mapping[str, Any] | None = None
     #: In a queue that an SQS client created, the message's id and attributes.

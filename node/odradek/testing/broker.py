@@ -43,9 +43,9 @@ from odradek.testing.stored import awaited_records, stored_records
 
 if TYPE_CHECKING:
     from odradek.client import Admin, Consumer, Producer, QueueConsumer
-    from odradek.client.consumer import ConsumerSettings
+    from odradek.client.consumer.consumer import ConsumerSettings
     from odradek.client.consumer.queue_consumer import QueueConsumerSettings
-    from odradek.client.producer import ProducerSettings
+    from odradek.client.producer.producer import ProducerSettings
     from odradek.node.api.grpc.methods import Servicer
 
 HOST: Final = "127.0.0.1"

@@ -21,9 +21,9 @@ from odradek.testing.faults import Faults
 
 if TYPE_CHECKING:
     from odradek.client import sync
-    from odradek.client.consumer import ConsumerSettings
+    from odradek.client.consumer.consumer import ConsumerSettings
     from odradek.client.consumer.queue_consumer import QueueConsumerSettings
-    from odradek.client.producer import ProducerSettings
+    from odradek.client.producer.producer import ProducerSettings
 
 T = TypeVar("T")
 

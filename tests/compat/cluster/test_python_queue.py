@@ -13,7 +13,7 @@ from tests.support.waiting import until
 
 from odradek.client import Admin, Producer, QueueConsumer
 from odradek.client.patterns import WorkQueue, running
-from odradek.client.patterns.dead_letters import attempts_of
+from odradek.client.patterns.worker.dead_letters import attempts_of
 from odradek.testing import Broker
 
 pytestmark = [
@@ -25,7 +25,7 @@ JOBS = 200
 MODULE = """
 import time
 from odradek.client.patterns import RetryPolicy, WorkQueue
-from odradek.client.patterns.dead_letters import attempts_of
+from odradek.client.patterns.worker.dead_letters import attempts_of
 
 def handle(record):
     time.sleep(0.05)

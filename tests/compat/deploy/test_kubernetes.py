@@ -193,17 +193,10 @@ def test_the_values_of_the_first_chart_are_reused_and_take_the_new_ones(api, tmp
     assert reuse("recovery.odradek-0.forceVotersAt=0") == ("odradek", None)
 
 
-def test_pods_of_the_chart_of_0_4_0_keep_their_settings_and_its_checks_hold(api, tmp_path):
+def test_the_checks_hold_in_an_upgrade_from_the_chart_of_0_4_0(api, tmp_path):
     unpack_commit("7fc65c85", tmp_path)
     assert api.upgrade({}, chart=str(tmp_path / "deploy" / "helm")).returncode == 0
-    files = api.ask(f"{CONFIG_MAPS}/odradek")["data"]
     assert "voters cannot be lowered from 3" in api.upgrade({"voters": 1}).stderr
-    for mistake in "three", "four":
-        done = api.upgrade({"settings": {"num.partitions": mistake}})
-        assert done.returncode == 0, done.stderr
-        assert api.ask(f"{CONFIG_MAPS}/odradek")["data"] == files
-
-    api.ask(f"{CONFIG_MAPS}/odradek", "DELETE")
     assert api.upgrade({}).returncode == 0
     assert [one["metadata"]["name"] for one in api.ask(CONFIG_MAPS)["items"]] == ["odradek-recovery"]
 

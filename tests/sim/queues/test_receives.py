@@ -238,7 +238,7 @@ def test_calls_at_the_same_time_share_their_writes(stage, queue):
 
 def test_the_leader_serves_no_other_queue(stage):
     stage.create("plain")
-    answer = stage.ask("BORROW", topic="plain", topic_id=stage.topic_ids["plain"], most=1)
+    answer = stage.ask("RECEIVE_RECORDS", topic="plain", topic_id=stage.topic_ids["plain"], most=1)
     assert answer.error_code == ErrorCode.UNKNOWN_TOPIC_ID
 
 

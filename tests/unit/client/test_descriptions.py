@@ -1,8 +1,3 @@
-import copy
-import pickle
-
-import pytest
-
 from odradek.client import descriptions as d
 from odradek.client.errors import UnknownTopicError
 from odradek.v1 import (
@@ -12,8 +7,6 @@ from odradek.v1 import (
     group_service_pb2,
 )
 from odradek.v1.record_pb2 import TopicPartition
-
-EXTENDED = [cls for cls in vars(d).values() if hasattr(cls, "_fields") and "_fields" not in vars(cls)]
 
 
 def test_a_config_without_a_value_has_none():
@@ -63,31 +56,3 @@ def test_outcomes_hold_errors():
     part = cluster_service_pb2.LogDirPartition(topic="t", size_bytes=5)
     log_dir = d.log_dir_of(cluster_service_pb2.LogDir(path="/d", partitions=[part]))
     assert log_dir.partitions == (d.LogDirPartition("t", 0, 5, 0),) and log_dir.error is None
-
-
-def test_released_tuples_keep_their_length():
-    lengths = {cls.__name__: len(cls._fields) for cls in EXTENDED}
-    assert lengths == {
-        "Topic": 5,
-        "GroupMember": 5,
-        "Group": 7,
-        "GroupOffset": 6,
-        "ClusterNode": 6,
-        "Cluster": 11,
-        "NodeStatus": 10,
-    }
-
-
-@pytest.mark.parametrize("cls", EXTENDED)
-def test_added_fields_are_kept_and_shown_but_are_no_items(cls):
-    fields = {name: name.upper() for name in (*cls._fields, *cls.__annotations__)}
-    value = cls(**fields)
-    items = tuple(name.upper() for name in cls._fields)
-    assert value == items == cls(*value) and hash(value) == hash(items)
-    for same in value, copy.copy(value), copy.deepcopy(value), pickle.loads(pickle.dumps(value)):
-        assert type(same) is cls and same._asdict() == fields
-    for name in fields:
-        assert value._replace(**{name: 0})._asdict() == fields | {name: 0}
-        assert f"{name}={name.upper()!r}" in repr(value)
-    with pytest.raises((TypeError, ValueError), match="typo"):
-        value._replace(typo=0)

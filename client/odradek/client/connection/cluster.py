@@ -51,7 +51,7 @@ _BROKEN: Final = ("UNAVAILABLE", "DEADLINE_EXCEEDED")
 _RETRY_BACKOFF_MS: Final = 50
 _RETRY_BACKOFF_MAX_MS: Final = 1_000
 
-log = logging.getLogger("odradek.client.connection")
+log = logging.getLogger(__name__)
 
 
 def parse_addresses(bootstrap: str) -> tuple[str, ...]:

@@ -67,7 +67,7 @@ _OTHER_PROTOCOL: Final = re.compile(
     re.IGNORECASE,
 )
 
-log = logging.getLogger("odradek.client.node_link")
+log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)

@@ -60,7 +60,7 @@ _NOT_STARTED: Final = (
     "the consumer is not started: use `async with Consumer(...) as consumer`, or call start()"
 )
 
-log = logging.getLogger("odradek.client.consumer")  # the name under which programs import this module
+log = logging.getLogger(__name__)
 
 
 class ConsumerSettings(TypedDict, Generic[V, K], total=False):

@@ -32,7 +32,6 @@ from odradek.client.runtime.forking import disable_grpc_fork_handlers
 from odradek.client.runtime.timeouts import TimeLimit
 from odradek.client.security import Security
 from odradek.client.serializers import decoder_of
-from odradek.common.extended_tuple import ExtendedTuple
 from odradek.v1 import queue_service_pb2 as pb
 
 RECEIVE: Final = rpc_of(pb.ReceiveRequest)
@@ -45,7 +44,7 @@ _LOOP_CHECK_S: Final = 1.0
 _REASON_CHARACTERS_MAX: Final = 1_000
 _ACCEPT: Final = Disposition(pb.OUTCOME_ACCEPT)
 
-log = logging.getLogger("odradek.client.consumer")
+log = logging.getLogger(__name__)
 
 
 class QueueConsumerSettings(TypedDict, Generic[V, K], total=False):
@@ -59,17 +58,12 @@ class QueueConsumerSettings(TypedDict, Generic[V, K], total=False):
     security: Security | None
 
 
-class _JoinedQueueItems(NamedTuple):
-    """The items of a `JoinedQueue` as a tuple."""
+class JoinedQueue(NamedTuple):
+    """The topics and retry settings of a consumer's queue. `Admin.create_queue` explains the settings."""
 
     topics: tuple[str, ...]
     max_deliveries: int
     backoff_ms: int
-
-
-class JoinedQueue(ExtendedTuple, _JoinedQueueItems):
-    """The topics and retry settings of a consumer's queue. `Admin.create_queue` explains the settings."""
-
     #: The longest delay between retries.
     backoff_max_ms: int = 0
 

@@ -25,7 +25,7 @@ from odradek.v1 import queue_service_pb2 as pb
 SettlementResult: TypeAlias = asyncio.Future[OdradekError | str | None]
 _LOST = "its lock has ended while the consumer had no node"
 
-log = logging.getLogger("odradek.client.consumer")
+log = logging.getLogger(__name__)
 
 
 class Disposition(NamedTuple):

@@ -37,7 +37,7 @@ _DELETED: Final = "UNKNOWN_TOPIC_OR_PARTITION"
 
 EventKind: TypeAlias = Literal["assigned", "revoked"]
 
-log = logging.getLogger("odradek.client.consumer")
+log = logging.getLogger(__name__)
 
 
 class RebalanceEvent(NamedTuple):

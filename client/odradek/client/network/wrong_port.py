@@ -23,7 +23,7 @@ _CORRELATION_ID: Final = b"grpc"
 _API_VERSIONS: Final = struct.pack(">ihh4sh", 10, 18, 0, _CORRELATION_ID, -1)
 _HEADER: Final = re.compile(r"\r\nodradek-(listener|grpc|internal): ([\w.:%\[\]-]+)(?=\r\n)", re.ASCII)
 
-log = logging.getLogger("odradek.client.wrong_port")
+log = logging.getLogger(__name__)
 
 
 async def other_listener(address: str, connect: Connect) -> str | None:

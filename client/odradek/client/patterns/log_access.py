@@ -22,9 +22,9 @@ from odradek.client.runtime.forking import disable_grpc_fork_handlers
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
-    from odradek.client.consumer import ConsumerSettings
+    from odradek.client.consumer.consumer import ConsumerSettings
     from odradek.client.consumer.queue_consumer import QueueConsumer
-    from odradek.client.producer import ProducerSettings
+    from odradek.client.producer.producer import ProducerSettings
     from odradek.client.security import Security
 
 _POLL_MS: Final = 200

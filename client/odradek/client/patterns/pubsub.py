@@ -47,7 +47,7 @@ from odradek.client.records import ConsumerRecord
 from odradek.client.serializers import decoder_of
 
 if TYPE_CHECKING:
-    from odradek.client.consumer import ConsumerSettings
+    from odradek.client.consumer.consumer import ConsumerSettings
 
 Handler: TypeAlias = Callable[[ConsumerRecord[Any, Any]], Awaitable[None] | None]
 

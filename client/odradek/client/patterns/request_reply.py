@@ -60,7 +60,7 @@ from odradek.client.runtime.timeouts import TimeLimit
 from odradek.client.serializers import converter_of, decoder_of, serialized
 
 if TYPE_CHECKING:
-    from odradek.client.consumer import ConsumerSettings
+    from odradek.client.consumer.consumer import ConsumerSettings
 
 REPLY_TO: Final = "reply_to"
 REPLY_PARTITION: Final = "reply_partition"

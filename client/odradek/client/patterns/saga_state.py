@@ -36,8 +36,7 @@ class Kind(Enum):
 class SagaEntry(NamedTuple):
     """One entry in a saga's log. `data` is the input of the saga, the result of the step, or the text of the error.
 
-    `took_effect`: the step failed after its action had returned, so it is compensated too. Runners of earlier releases
-    ignore this field.
+    `took_effect`: the step failed after its action had returned, so it is compensated too.
     """
 
     number: int

@@ -14,7 +14,7 @@ _WARNING_DELAY_S: Final = 1.0
 
 T = TypeVar("T")
 
-log = logging.getLogger("odradek.client.producer")
+log = logging.getLogger(__name__)
 
 
 class FailedDelivery(Protocol):

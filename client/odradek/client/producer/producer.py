@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 
 _CLOSE_AFTER_ERROR_MS: Final = 5_000
 
-log = logging.getLogger("odradek.client.producer")  # the name under which programs import this module
+log = logging.getLogger(__name__)
 
 
 class ProducerSettings(TypedDict, Generic[V, K], total=False):

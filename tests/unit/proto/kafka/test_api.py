@@ -6,9 +6,6 @@ import pytest
 from odradek.proto.kafka import api
 from odradek.proto.kafka.api import APIS, ApiKey
 
-#: The names that metrics and the audit log show for the APIs whose messages have another.
-RELEASED_NAMES = {10013: "ChangeAmqp", 10019: "ShareRoster", 10033: "Borrow", 10034: "SettleLoans"}
-
 
 @pytest.mark.parametrize("key", sorted(APIS))
 def test_the_index_says_what_the_classes_say(key):
@@ -22,8 +19,7 @@ def test_the_index_says_what_the_classes_say(key):
         assert cls.INFO.flexible_from == facts.flexible_from
     assert request.INFO.latest_unstable == facts.latest_unstable
     names = [name.replace("_", "").lower() for name, member in ApiKey.__members__.items() if member == key]
-    released = [RELEASED_NAMES[key].lower()] if key in RELEASED_NAMES else []
-    assert names == [*released, facts.name.lower()]
+    assert names == [facts.name.lower()]
 
 
 def test_only_one_newest_version_is_unstable():

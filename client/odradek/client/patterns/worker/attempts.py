@@ -33,7 +33,7 @@ the handler."""
 _ABANDONED_MAX: Final = 100
 """How many threads beyond `concurrency` may hang. Only the end of the process frees them."""
 
-log = logging.getLogger("odradek.client.patterns.work_queue")
+log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)

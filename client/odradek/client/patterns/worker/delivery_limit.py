@@ -16,7 +16,7 @@ _SPARE_DELIVERIES: Final = 5
 _LIMIT: Final = "odradek.share.max.deliveries"
 _KAFKAS_LIMIT: Final = "share.delivery.count.limit"
 
-log = logging.getLogger("odradek.client.patterns.queue_lane")
+log = logging.getLogger(__name__)
 
 
 def limit_for(retry: RetryPolicy) -> int:

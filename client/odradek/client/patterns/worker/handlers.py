@@ -43,7 +43,7 @@ _caller: contextvars.ContextVar[asyncio.Task[Any] | None] = contextvars.ContextV
 abandoned: set[Future[CallOutcome]] = set()
 """The calls in this process that have timed out, and whose threads still run."""
 
-log = logging.getLogger("odradek.client.patterns.handlers")
+log = logging.getLogger(__name__)
 
 
 class CallOutcome(NamedTuple):

@@ -40,7 +40,7 @@ _CONCURRENCY_MAX: Final = 10_000
 _PENDING_ACCEPTS_MAX: Final = 100
 _ACCEPT_LINGER_MS: Final = 5
 
-log = logging.getLogger("odradek.client.patterns.queue_lane")
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)

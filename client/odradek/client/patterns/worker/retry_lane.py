@@ -25,7 +25,7 @@ from odradek.client.patterns.worker.worker_lane import WorkerLane
 from odradek.client.records import ConsumerRecord, TopicPartition
 
 if TYPE_CHECKING:
-    from odradek.client.consumer import ConsumerSettings
+    from odradek.client.consumer.consumer import ConsumerSettings
 
 _WAITING_BYTES: Final = 50_000_000
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 _OLD_GROUP_POLL_S: Final = 1.0
 _OLD_RETRIES_POLL_S: Final = 30.0
 
-log = logging.getLogger("odradek.client.patterns.queue_lane")
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)

@@ -70,7 +70,7 @@ from odradek.client.records import ConsumerRecord, check_settings
 from odradek.client.runtime.forking import disable_grpc_fork_handlers
 from odradek.client.serializers import decoder_of
 
-log = logging.getLogger("odradek.client.patterns.work_queue")
+log = logging.getLogger(__name__)
 
 Handler: TypeAlias = Callable[[WorkMessage], Awaitable[None] | None]
 _DEFAULT_CONCURRENCY: Final = 10
@@ -166,12 +166,7 @@ class WorkQueue:
             raise ValueError(
                 f"a queue and a consumer group cannot share the name {queue}: choose another for the queue"
             )
-        try:
-            check_settings("WorkQueue", settings, WorkQueueSettings.__annotations__)
-        except TypeError as error:  # only warn: earlier releases ignored unknown settings
-            if queue is not None:
-                raise
-            log.warning("%s", error)
+        check_settings("WorkQueue", settings, WorkQueueSettings.__annotations__)
         _check(topic, group_id, settings)
         _check_rules(queue, group_id, settings)
         check_function("the handler", handler, "the record")

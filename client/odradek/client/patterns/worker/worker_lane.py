@@ -18,7 +18,7 @@ from odradek.client.records import ConsumerRecord, TopicPartition
 from odradek.client.runtime.forking import disable_grpc_fork_handlers
 
 if TYPE_CHECKING:
-    from odradek.client.consumer import ConsumerSettings
+    from odradek.client.consumer.consumer import ConsumerSettings
 
 Handle: TypeAlias = Callable[[ConsumerRecord], Awaitable[bool]]
 """Processes a record. It returns False to leave the record unacknowledged, so that it is read again later."""

@@ -24,22 +24,13 @@ GOING = GroupRebalance(
 )
 
 
-def made(cls, *values, **more):
-    """The values are the items of the tuple, and then its other attributes."""
-    one = cls(*values[: len(cls._fields)])
-    vars(one).update(zip(cls.__annotations__, values[len(cls._fields) :], strict=False), **more)
-    return one
-
-
 def text(group, lag=GroupLag("g")):  # noqa: B008
     return group_text(group, group_data(group, lag))
 
 
 def test_a_share_group_has_members_and_neither_offsets_nor_owners():
-    members = [
-        made(GroupMember, one, "", "c", "/h", ORDERS, 3, False, ORDERS, "", ("orders",)) for one in "ab"
-    ]
-    assert text(made(Group, "q", "stable", "share", "simple", 1, 3, members, "share", 3)).splitlines() == [
+    members = [GroupMember(one, "", "c", "/h", ORDERS, 3, False, ORDERS, "", ("orders",)) for one in "ab"]
+    assert text(Group("q", "stable", "share", "simple", 1, 3, members, "share", 3)).splitlines() == [
         "q: stable, 2 members, coordinator 1, assignor simple, type share, epoch 3;"
         " for its records see: odradek queue describe q",
         "MEMBER  CLIENT  EPOCH  RACK  SUBSCRIPTION  PARTITIONS",
@@ -50,12 +41,10 @@ def test_a_share_group_has_members_and_neither_offsets_nor_owners():
 
 def test_a_consumer_group_that_migrates():
     members = (
-        made(GroupMember, "m1", "", "a", "/h", ORDERS, 3, False, ORDERS[:2], "r1", (), "ord.*"),
-        made(GroupMember, "b-2", "", "b", "/h", (), 4, True, ORDERS[2:], "", ("orders", "vat")),
+        GroupMember("m1", "", "a", "/h", ORDERS, 3, False, ORDERS[:2], "r1", (), "ord.*"),
+        GroupMember("b-2", "", "b", "/h", (), 4, True, ORDERS[2:], "", ("orders", "vat")),
     )
-    group = made(
-        Group, "g", "reconciling", "consumer", "uniform", 1, 4, members, "consumer", 4, (ENDED, GOING)
-    )
+    group = Group("g", "reconciling", "consumer", "uniform", 1, 4, members, "consumer", 4, (ENDED, GOING))
     partitions = tuple(
         PartitionLag(index, Lag(4, age_ms=age_ms), 5, 9) for index, age_ms in enumerate((4200, 0, None))
     )
@@ -93,12 +82,12 @@ def test_a_consumer_group_that_migrates():
 
 def test_a_streams_group_has_tasks():
     tasks = GroupTask("0", 0, "active"), GroupTask("0", 1, "standby")
-    one = made(GroupMember, "m", "", "a", "/h", (), 2, False, tasks=tasks, target_tasks=tasks, process_id="p")
-    other = made(GroupMember, *one, **vars(one) | {"tasks": (), "endpoint": "h:80"})
+    one = GroupMember("m", "", "a", "/h", (), 2, False, tasks=tasks, target_tasks=tasks, process_id="p")
+    other = one._replace(tasks=(), endpoint="h:80")
     moved = ENDED._replace(type="streams", moved=1, moves=(RebalanceMove("0", (1,), "x", "y"),))
     parts = (Subtopology("0", ("in", "more")),)
     shown = text(
-        made(Group, "g", "stable", "streams", "sticky", 1, 2, (one, other), "streams", 2, (moved,), 0, parts)
+        Group("g", "stable", "streams", "sticky", 1, 2, (one, other), "streams", 2, (moved,), 0, parts)
     )
     lines = [" ".join(line.split()) for line in shown.splitlines()]
     assert {"m a p 2 - - 0_0 0_1 reached", "m a p 2 - h:80 - - 0_0, standby 0_1"} <= set(lines)
@@ -107,9 +96,9 @@ def test_a_streams_group_has_tasks():
 
 def test_what_clients_wrote_cannot_steer_the_terminal():
     bad = "é\x1b[2J\n\x9b\u202e"
-    member = made(GroupMember, bad, bad, bad, bad, ORDERS[:1], 1, False, (), bad, (bad,), bad)
+    member = GroupMember(bad, bad, bad, bad, ORDERS[:1], 1, False, (), bad, (bad,), bad)
     moves = (RebalanceMove(bad, (0,), bad, bad),)
     story = ENDED._replace(reason=bad, waited_for=bad, waited_client=bad, moves=moves)
-    shown = text(made(Group, bad, "stable", bad, bad, 1, 1, (member,), "consumer", 1, (story,)))
+    shown = text(Group(bad, "stable", bad, bad, 1, 1, (member,), "consumer", 1, (story,)))
     assert r"cause   é\x1b[2J\n\x9b\u202e" in shown
     assert shown.count("\n") == 13 and shown.replace("\n", "").isprintable()

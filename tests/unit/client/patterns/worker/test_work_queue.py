@@ -56,11 +56,9 @@ def test_a_wrong_call_raises_at_once(arguments, said):
         WorkQueue("127.0.0.1:1", **{"handler": Worker(), **arguments})
 
 
-def test_an_unknown_setting_is_logged(caplog):
-    """Not raised: programs for earlier releases, which ignored it, have to run."""
-    settings = {"max_attempts": 3}
-    WorkQueue(MemoryLog(), "jobs", "workers", Worker(), **settings)
-    assert caplog.messages[0].startswith("WorkQueue has no setting 'max_attempts', only attempt_timeout_ms")
+def test_an_unknown_setting_is_refused():
+    with pytest.raises(TypeError, match="WorkQueue has no setting 'max_attempts', only attempt_timeout_ms"):
+        WorkQueue(MemoryLog(), "jobs", "workers", Worker(), max_attempts=3)
 
 
 async def test_a_failure_is_tried_again_with_backoff_and_the_rest_goes_on():

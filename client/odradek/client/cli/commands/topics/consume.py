@@ -161,7 +161,7 @@ def _offset_spec(options: argparse.Namespace) -> OffsetSpec:
     if "" in options.topics:
         raise exits.usage("TOPIC is empty")
     if options.group == "":
-        complain("the group (-g) is empty: reading without a group")
+        raise exits.usage("the group (-g) is empty: leave -g out to read without a group")
     if options.group and (spec.kind not in ("start", "end") or spec.value):
         raise exits.usage(
             "with -g, -o must be start or end; `odradek group seek` changes the offsets of a group"

@@ -108,11 +108,9 @@ def test_the_offsets_topic_names_what_reads_it(odradek, arguments):
     assert "kafka-console-consumer" in outcome.err and "odradek group describe" in outcome.err
 
 
-def test_arguments_of_earlier_releases(ten):
-    for arguments, said in ((["-g", ""], "without a group"), (["-o", f"@-{2**40}"], f"{2**40}ms: write")):
-        outcome = ten("consume", "c-ten", "-e", *arguments)
-        assert outcome.code == exits.OK and said in outcome.err
-        assert _values(outcome.out) == (list(range(10)) if "-g" in arguments else [])
+def test_an_empty_group_is_refused(ten):
+    outcome = ten("consume", "c-ten", "-e", "-g", "")
+    assert outcome.code == exits.USAGE and "leave -g out" in outcome.err
 
 
 async def test_a_node_that_sends_nothing_is_no_end(monkeypatch):
