@@ -25,17 +25,23 @@ This page describes the classes and functions of [`odradek.client`](#odradekclie
 A name that ends in `_ms` is a duration in milliseconds, or a time in milliseconds since 1970-01-01 UTC. `K` and `V` are
 the types of a record's key and value: `bytes`, unless you set a serializer or deserializer. In a list of options, the
 default is in parentheses. A class without a constructor signature, such as `RetryPolicy`, takes its attributes as
-arguments."""
+arguments. Read a result's fields by name, as in `result.topic`, rather than unpacking it: a release may add fields."""
 #: The names that begin their section. The others follow by module.
 _FIRST = ("Producer", "Consumer", "QueueConsumer", "Admin", "WorkQueue", "RetryPolicy", "Reject")
 #: Members without an underscore that only Odradek's own modules use.
-_INTERNAL = re.compile(
+INTERNAL = re.compile(
     r"(Log|Reader|Writer)\..*|(.*Error|Faults?)\.__init__|Faults\.(is_armed|take|has|remove)|Position\.to_proto"
     r"|Security\.(metadata|open_channel|authority_of|why_.*)|RetryPolicy\.(delay_ms|on_failure)|.*Handler\.attempt"
 )
-_OTHER_TYPES = (
-    "The signatures above use the following types. Read their fields by name, as in `result.topic`,\n"
-    "rather than unpacking them as tuples."
+#: The modules of `odradek.client` with what `Admin` returns.
+_OF_ADMIN = (
+    "aws_descriptions",
+    "definitions",
+    "descriptions",
+    "lag",
+    "policies",
+    "queue_descriptions",
+    "tiers",
 )
 
 
@@ -54,9 +60,7 @@ def _prose(doc: str) -> Iterator[str]:
 def _shown(value: Any) -> list[Definition]:
     if not isinstance(value, type):
         return [definition(value)]
-    return [
-        one for name, one in members(value).items() if not _INTERNAL.fullmatch(f"{value.__name__}.{name}")
-    ]
+    return [one for name, one in members(value).items() if not INTERNAL.fullmatch(f"{value.__name__}.{name}")]
 
 
 def _field(one: Definition) -> tuple[str, str, str, str]:
@@ -108,27 +112,31 @@ def _public(module: ModuleType) -> list[Any]:
     return sorted((getattr(module, name) for name in module.__all__), key=place)
 
 
-def _section(module: ModuleType, values: list[Any], seen: set[Any]) -> Iterator[str]:
-    """The entries of these values, and of the classes in their signatures that have no entry yet."""
-    seen.update(_public(module))
-    public_count = len(values)
-    for at, value in enumerate(values):  # grows in the loop
-        if at == public_count:
-            yield from (f"## Other types of `{module.__name__}`", _OTHER_TYPES)
-        known = testing.Broker if value is testing.BrokerThread else object
-        yield from _entry(value, module.__name__ if at < public_count else value.__module__, known=known)
+def _section(module: ModuleType, values: list[Any]) -> Iterator[str]:
+    for value in values:
+        yield from _entry(
+            value, module.__name__, known=testing.Broker if value is testing.BrokerThread else object
+        )
+
+
+def _check_exports() -> None:
+    """Fail if a signature names a class that no package exports, and that so has no entry."""
+    exported = {value for module in (client, sync, patterns, testing) for value in _public(module)}
+    for value in exported:
         for one in _shown(value):
             for name in re.findall(r"[\w.]+", " ".join(map(ast.unparse, one.annotations()))):
-                if is_own_class(used := one.value_of(name)) and used not in seen:
-                    seen.add(used)
-                    values.append(used)
+                if is_own_class(used := one.value_of(name)):
+                    assert used in exported, f"export {name}: {one.name} shows it"
 
 
 def _parts() -> Iterator[str]:
-    seen: set[Any] = set(_public(sync))
+    _check_exports()
     errors = [one for one in _public(client) if one.__name__.endswith("Error")]
+    of_admin = [one for one in _public(client) if one.__module__.rpartition(".")[2] in _OF_ADMIN]
     yield from (_INTRODUCTION, "## `odradek.client`")
-    yield from _section(client, [one for one in _public(client) if one not in errors], seen)
+    yield from _section(client, [one for one in _public(client) if one not in errors + of_admin])
+    yield "## Values of `Admin`"
+    yield from _section(client, of_admin)
     yield "## Errors"
     for error in errors:
         yield from _entry(error, client.__name__, known=error.__base__)
@@ -138,7 +146,7 @@ def _parts() -> Iterator[str]:
         yield from _entry(value, sync.__name__, "sync.", getattr(client, value.__name__))
     for module in (patterns, testing):
         yield f"## `{module.__name__}`"
-        yield from _section(module, _public(module), seen)
+        yield from _section(module, _public(module))
     yield "## pytest fixtures"
     yield from _prose((pytest_plugin.__doc__ or "").strip())
     for one in top_level(pytest_plugin.__name__).values():

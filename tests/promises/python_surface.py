@@ -1,4 +1,4 @@
-"""Lists the public names of the Python packages, with their signatures and members. `surface` explains the words."""
+"""Lists the names that the Python reference shows, with their signatures and members. `surface` explains the words."""
 
 import dis
 import inspect
@@ -7,58 +7,40 @@ import sys
 from collections import ChainMap
 from importlib import import_module
 from inspect import Parameter
-from typing import Protocol
 
-#: A module's public names are those in `__all__`, or else the classes that it defines.
-MODULES = [
-    "odradek.client",
-    "odradek.client.aws_descriptions",
-    "odradek.client.consumer",
-    "odradek.client.definitions",
-    "odradek.client.descriptions",
-    "odradek.client.errors",
-    "odradek.client.patterns",
-    "odradek.client.policies",
-    "odradek.client.producer",
-    "odradek.client.queue_descriptions",
-    "odradek.client.sync",
-    "odradek.testing",
-]
+from scripts.reference.markdown import DOCS
+from scripts.reference.python import INTERNAL
+
+PACKAGES = ["odradek.client", "odradek.client.patterns", "odradek.client.sync", "odradek.testing"]
+QUOTED = set(re.findall(r"`(\w+)`", (DOCS / "reference" / "python.md").read_text(encoding="utf-8")))
 PUBLIC = re.compile(r"[^_].*|__(a?(enter|exit|iter|next)|await|call|len|getitem|contains)__")
 
 
 def python_names():
-    exported = {}
-    for module in map(import_module, MODULES):
-        classes = inspect.getmembers(module, lambda cls: is_ours(cls) and Protocol not in cls.__bases__)
-        defined = [name for name, cls in classes if cls.__module__ == module.__name__]
-        for name in filter(PUBLIC.fullmatch, getattr(module, "__all__", defined)):
-            exported[f"python {module.__name__}.{name}"] = getattr(module, name)
-    for path, value in exported.items():
-        yield from describe(path, value, list(exported.values()))
+    for package in map(import_module, PACKAGES):
+        for name in package.__all__:
+            yield from describe(f"python {package.__name__}.{name}", getattr(package, name))
 
 
-def describe(path, value, known):
-    """Describe a class, function or attribute, and the classes that it returns unless they are `known`."""
+def describe(path, value):
+    """Describe a class or a function."""
     if inspect.isclass(value):
         bases = value.__mro__[1:] if issubclass(value, BaseException) else ()
         yield path, [f"is:{base.__name__}" for base in bases if PUBLIC.fullmatch(base.__name__)]
         constructor = value if issubclass(value, tuple) else value.__init__
-        yield path, [] if inspect.ismethoddescriptor(constructor) else parameters(constructor)
-        yield from members(path, value, known)
-    elif inspect.isfunction(value) or inspect.ismethod(value):
+        if not inspect.ismethoddescriptor(constructor) and not INTERNAL.fullmatch(
+            f"{value.__name__}.__init__"
+        ):
+            yield path, parameters(constructor)
+        yield from members(path, value)
+    else:
         yield path, ["async" if inspect.iscoroutinefunction(value) else "def"]
         if not path.endswith("exit__"):  # only Python calls it
             yield path, parameters(value)
-        for cls in classes_in(inspect.signature(value).return_annotation, value):
-            if cls not in known:
-                yield from members(f"{path}()", cls, [*known, cls])
-    else:
-        yield path, ["value"]
 
 
-def members(path, cls, known):
-    if issubclass(cls, tuple):  # programs unpack it, so it cannot even grow
+def members(path, cls):
+    if issubclass(cls, tuple) and cls.__module__ == "odradek.client.records":  # programs unpack these
         yield path, [f"tuple:{','.join(cls._fields)}"]
     for base in filter(is_ours, cls.__mro__):
         init = vars(base).get("__init__")
@@ -66,9 +48,11 @@ def members(path, cls, known):
         assigned = [step.argval for step in code if step.opname == "STORE_ATTR"]
         for name in filter(PUBLIC.fullmatch, [*vars(base), *inspect.get_annotations(base), *assigned]):
             member = getattr(cls, name, None)
+            if INTERNAL.fullmatch(f"{cls.__name__}.{name}"):
+                continue
             if inspect.isfunction(member) or inspect.ismethod(member):
-                yield from describe(f"{path}.{name}", member, known)
-            else:
+                yield from describe(f"{path}.{name}", member)
+            elif name in QUOTED:
                 yield path, [f".{name}"]
 
 

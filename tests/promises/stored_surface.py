@@ -20,20 +20,6 @@ FILE_FORMATS = {
     "storage.directory": "checkpoints folder_names journal_format log_dir",
     "storage.log": "cleaner_checkpoint purge_point",
 }
-#: The packages whose constants stand under another name in the files of the releases.
-RECORDED_AS = {"storage.directory": "storage.log"}
-#: The same for fields of stored records, by their class. Their bytes hold no names.
-FIELDS_RECORDED_AS = {
-    "MemberRecord": {"activation": "succession"},
-    "ShareRange": {"is_in_flight": "is_lent", "first_received_ms": "first_lent_ms"},
-    "ShareProgress": {
-        "dead_letters": "letters",
-        "delivery_bound": "horizon",
-        "has_hosted_members": "has_streams",
-        "maybe_delivered": "unsure",
-        "maybe_delivered_end": "unsure_end",
-    },
-}
 
 
 def stored_constants():
@@ -43,10 +29,7 @@ def stored_constants():
             for name, value in vars(module).items():
                 if name in own and isinstance(value, str | bytes | Struct):
                     text = repr(value.format if isinstance(value, Struct) else value)
-                    yield (
-                        f"stored constants of {RECORDED_AS.get(package, package)}",
-                        [text.replace(" ", r"\x20")],
-                    )
+                    yield f"stored constants of {package}", [text.replace(" ", r"\x20")]
                 elif value in IntEnum.__subclasses__() and value.__module__ == module.__name__:
                     yield f"stored enum {name}", [f"{member.value}:{member.name}" for member in value]
 
@@ -64,13 +47,12 @@ def layout(path, cls, version):
     fields = [field for field in cls.FIELDS if version in parse_versions(field.versions)]
     untagged = []
     for field in fields:
-        name = FIELDS_RECORDED_AS.get(cls.__name__, {}).get(field.name, field.name)
-        word = f"{name}:{field.kind}"
+        word = f"{field.name}:{field.kind}"
         element = resolve(cls, field) if field.element else None
         if isinstance(element, str):
             word += f":{element}"
         elif element:
-            yield from layout(f"{path} {name}", element, version)
+            yield from layout(f"{path} {field.name}", element, version)
         if field.tag is None:
             untagged.append(word)
         else:  # the default is what an earlier release's record means

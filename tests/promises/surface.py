@@ -1,12 +1,13 @@
-"""Lists what programs and stored data depend on, and compares it with the lists of the releases in `surface/`.
+"""Lists what programs and stored data depend on, and compares it with the last release's list in `surface.txt`.
 
-A line is `KIND NAME: WORDS`, and a release's file has the words that it added. Each word is a promise that must stay:
+The list has what the manual shows, and the layouts of stored data. `python -m tests.promises.surface` replaces it at a
+release. A line is `KIND NAME: WORDS`, and each word is a promise that must stay:
 
     0:topic   the first positional parameter      .topic    an attribute or an enum member
     topic=    a keyword parameter                 is:Error  a base class, or a type
     needs:x   a required parameter or flag. This word is the opposite: it may go, but must not be added.
 
-`withdrawn.txt` has the promises that were broken on purpose, each as `no-longer-WORD`. The changelog says why.
+To break a promise on purpose, delete its word, and give the step in the checklist on the page on upgrades.
 """
 
 import argparse
@@ -15,6 +16,7 @@ from collections import defaultdict
 from importlib import import_module
 from itertools import chain
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from unittest.mock import Mock
 
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorProto
@@ -23,7 +25,6 @@ from tests.promises.python_surface import python_names
 from tests.promises.stored_surface import stored_constants, stored_records
 
 from odradek import v1
-from odradek.client.cli.parsing import _add_server_spellings
 from odradek.jepsen import cli as jepsen_cli
 from odradek.node import cli
 from odradek.node.config.definitions import broker_names
@@ -31,7 +32,7 @@ from odradek.node.config.group_configs import group_configs
 from odradek.storage.log_config import topic_definitions
 from odradek.testing import pytest_plugin
 
-FOLDER = Path(__file__).with_name("surface")
+FILE = Path(__file__).with_suffix(".txt")
 
 
 def current(folder):
@@ -56,21 +57,22 @@ def merged(*parts):
     return dict(surface)
 
 
-def read(files):
-    lines = (line.partition(":") for file in files for line in file.read_text().splitlines())
-    return merged((name, words.split()) for name, _, words in lines)
+def read():
+    lines = (line.partition(":") for line in FILE.read_text().splitlines())
+    return {name: set(words.split()) for name, _, words in lines}
 
 
-def write(release, surface):
-    file = FOLDER / f"{release}.txt"
-    earlier = read(set(FOLDER.glob("*.txt")) - {file})
-    with file.open("w") as out:
-        for name, words in sorted(surface.items()):
-            before = earlier.get(name, set())
-            waived = {f"no-longer-{word}" for word in before - words if word.startswith("needs:")}
-            added = (words | waived) - before
-            if added or name not in earlier:
-                out.write(" ".join([f"{name}:", *sorted(added)]) + "\n")
+def write(surface):
+    FILE.write_text(
+        "".join(" ".join([f"{name}:", *sorted(surface[name])]) + "\n" for name in sorted(surface))
+    )
+
+
+def modules(recorded):
+    """Yield the names in each module from which the release's manual imports, although it is no public package."""
+    for name in recorded:
+        if name.startswith("module "):
+            yield name, dir(import_module(name.removeprefix("module ")))
 
 
 def breaks(recorded, surface):
@@ -79,12 +81,9 @@ def breaks(recorded, surface):
         if name not in surface:
             yield f"{name} is gone"
             continue
-        promised = {word for word in words if f"no-longer-{word}" not in words}
-        if lost := [
-            word for word in promised - surface[name] if not word.startswith(("needs:", "no-longer-"))
-        ]:
+        if lost := [word for word in words - surface[name] if not word.startswith("needs:")]:
             yield f"{name} has lost {' '.join(sorted(lost))}"
-        if needed := [word for word in surface[name] - promised if word.startswith("needs:")]:
+        if needed := [word for word in surface[name] - words if word.startswith("needs:")]:
             yield f"{name} now {' '.join(sorted(needed))}"
 
 
@@ -130,10 +129,10 @@ def protobuf_types(path, messages, enums):
 def commands(path, parser):
     """Describe a command and its verbs. `--flag=` takes a value, and `0=...` is a repeated positional."""
     if hasattr(parser, "filled"):
-        _add_server_spellings(parser.filled())
-    for label, action in chain(
-        parser._option_string_actions.items(), enumerate(parser._get_positional_actions())
-    ):
+        parser.filled()
+    shown = (one for one in parser._actions if one.help != argparse.SUPPRESS)
+    flags = [(flag, action) for action in shown for flag in action.option_strings]
+    for label, action in chain(flags, enumerate(parser._get_positional_actions())):
         if isinstance(action, argparse._SubParsersAction):
             for verb, subparser in action.choices.items():
                 yield from commands(f"{path} {verb}", subparser)
@@ -152,3 +151,8 @@ def settings():
         "groups": group_configs,
     }.items():
         yield from ((f"setting of {owner} {name}", []) for name in names())
+
+
+if __name__ == "__main__":
+    with TemporaryDirectory() as folder:
+        write(current(Path(folder)))

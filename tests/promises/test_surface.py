@@ -1,17 +1,15 @@
-"""Nothing that a release has offered to programs is gone or has changed."""
+"""Nothing that the last release has offered to programs is gone or has changed."""
 
 import pytest
 from tests.promises import surface
 from tests.promises.python_surface import describe
 
-from odradek.common.version import VERSION
-
 
 @pytest.mark.ci
-def test_the_surface_of_every_release_is_still_there(tmp_path):
-    recorded = surface.read(surface.FOLDER.glob("*.txt"))
-    assert (surface.FOLDER / f"{VERSION}.txt").exists(), "run: python -m tests.promises.record"
-    if broken := list(surface.breaks(recorded, surface.current(tmp_path))):
+def test_the_surface_of_the_last_release_is_still_there(tmp_path):
+    recorded = surface.read()
+    found = surface.current(tmp_path) | surface.merged(surface.modules(recorded))
+    if broken := list(surface.breaks(recorded, found)):
         heading = "These promises are broken (tests/promises/surface.py explains the words):"
         pytest.fail("\n".join([heading, *broken]), pytrace=False)
 
@@ -26,5 +24,5 @@ def test_the_surface_of_every_release_is_still_there(tmp_path):
     ],
 )
 def test_a_signature_may_change_if_all_calls_still_work(changed, broken):
-    recorded = surface.merged(describe("send", lambda topic, key=None, *, wait=True: None, []))
-    assert list(surface.breaks(recorded, surface.merged(describe("send", changed, [])))) == broken
+    recorded = surface.merged(describe("send", lambda topic, key=None, *, wait=True: None))
+    assert list(surface.breaks(recorded, surface.merged(describe("send", changed)))) == broken

@@ -4,8 +4,7 @@ Start with `producer`, `consumer` or `admin`. `sync` has the same clients for co
 their spans for OpenTelemetry. `connecting` finds the cluster of a client without an address, `connection` reaches its
 nodes, and `json_types` writes and reads typed messages.
 
-The files beside this one have the public values and errors. They cannot move: programs import them by these paths, and
-pickles name them.
+The files beside this one have the public values and errors. Programs import all of them from this package.
 
 Names are imported at first use, so that importing an error does not load gRPC. Guide: docs/use/python.md.
 """
@@ -16,10 +15,57 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from odradek.client.admin import Admin as Admin
+    from odradek.client.admin import Admin
+    from odradek.client.aws_descriptions import (
+        PeekedSqsMessage,
+        SnsSubscription,
+        SnsTopic,
+        SqsAttribute,
+        SqsMoveTask,
+        SqsQueue,
+    )
     from odradek.client.connecting.errors import SettingsError
-    from odradek.client.consumer import Consumer as Consumer
-    from odradek.client.consumer.queue_consumer import QueueConsumer
+    from odradek.client.consumer.consumer import Consumer, ConsumerSettings
+    from odradek.client.consumer.queue_consumer import JoinedQueue, QueueConsumer, QueueConsumerSettings
+    from odradek.client.definitions import DefinitionItem, DefinitionsReport
+    from odradek.client.descriptions import (
+        AccessKey,
+        Acl,
+        Cluster,
+        ClusterNode,
+        Config,
+        ConfigChange,
+        ConfigResource,
+        CoordinatorShard,
+        DelegationToken,
+        Feature,
+        FeatureUpgrade,
+        Group,
+        GroupMember,
+        GroupOffset,
+        GroupRebalance,
+        GroupTask,
+        Listener,
+        LogDir,
+        LogDirPartition,
+        NodeCondition,
+        NodeDisconnection,
+        NodeStatus,
+        Partition,
+        PartitionOutcome,
+        Quorum,
+        QuorumProbe,
+        QuorumVoter,
+        Quota,
+        QuotaEntity,
+        Reassignment,
+        RebalanceMove,
+        Subtopology,
+        Topic,
+        Transaction,
+        UnreachablePeer,
+        User,
+    )
     from odradek.client.errors import (
         AccessDeniedError,
         AuthenticationError,
@@ -48,7 +94,24 @@ if TYPE_CHECKING:
         UnknownTopicError,
     )
     from odradek.client.json_types.reading import json_as
-    from odradek.client.producer import Producer as Producer
+    from odradek.client.lag import GroupLag, Lag, PartitionLag, TopicLag
+    from odradek.client.policies import AmqpPolicy
+    from odradek.client.producer.producer import Producer, ProducerSettings
+    from odradek.client.queue_descriptions import (
+        AmqpBinding,
+        AmqpExchange,
+        AmqpQueue,
+        BoundQueue,
+        CreatedQueue,
+        PeekedMessage,
+        Queue,
+        QueueCounts,
+        QueuePartition,
+        QueueStop,
+        QueueWorker,
+        RedriveOutcome,
+    )
+    from odradek.client.queue_options import QueueOptions
     from odradek.client.records import (
         ConsumerRecord,
         OutputRecord,
@@ -57,72 +120,61 @@ if TYPE_CHECKING:
         RecordMetadata,
         TopicPartition,
     )
-    from odradek.client.security import Security as Security
+    from odradek.client.security import Security
     from odradek.client.serializers import json_deserializer, json_serializer
+    from odradek.client.tiers import PartitionTiers, UnreadableRange
     from odradek.client.tracing import process_span
 
 __all__ = [
-    "AccessDeniedError",
-    "Admin",
-    "AuthenticationError",
-    "CallTimeoutError",
-    "ClosedError",
-    "CommitFailedError",
-    "CommitUnknownError",
-    "Consumer",
-    "ConsumerRecord",
-    "DeliveryTimeoutError",
-    "DeserializationError",
-    "FencedError",
-    "GroupNotEmptyError",
-    "InvalidRecordError",
-    "InvalidRequestError",
-    "NodeUnavailableError",
-    "NotControllerError",
-    "NotEnoughReplicasError",
-    "OdradekError",
-    "OffsetOutOfRangeError",
-    "OutputRecord",
-    "Position",
-    "Producer",
-    "QueueConsumer",
-    "QueueFullError",
-    "QueueMessage",
-    "RecordMetadata",
-    "RecordTooLargeError",
-    "Security",
-    "SendFailedError",
-    "SequenceError",
-    "SettingsError",
-    "TopicExistsError",
-    "TopicPartition",
-    "TransactionAbortedError",
-    "UnknownGroupError",
-    "UnknownTopicError",
-    "json_as",
-    "json_deserializer",
-    "json_serializer",
-    "process_span",
-]
+    "AccessDeniedError", "AccessKey", "Acl", "Admin", "AmqpBinding", "AmqpExchange", "AmqpPolicy", "AmqpQueue",
+    "AuthenticationError", "BoundQueue", "CallTimeoutError", "ClosedError", "Cluster", "ClusterNode",
+    "CommitFailedError", "CommitUnknownError", "Config", "ConfigChange", "ConfigResource", "Consumer",
+    "ConsumerRecord", "ConsumerSettings", "CoordinatorShard", "CreatedQueue", "DefinitionItem", "DefinitionsReport",
+    "DelegationToken", "DeliveryTimeoutError", "DeserializationError", "Feature", "FeatureUpgrade", "FencedError",
+    "Group", "GroupLag", "GroupMember", "GroupNotEmptyError", "GroupOffset", "GroupRebalance", "GroupTask",
+    "InvalidRecordError", "InvalidRequestError", "JoinedQueue", "Lag", "Listener", "LogDir", "LogDirPartition",
+    "NodeCondition", "NodeDisconnection", "NodeStatus", "NodeUnavailableError", "NotControllerError",
+    "NotEnoughReplicasError", "OdradekError", "OffsetOutOfRangeError", "OutputRecord", "Partition", "PartitionLag",
+    "PartitionOutcome", "PartitionTiers", "PeekedMessage", "PeekedSqsMessage", "Position", "Producer",
+    "ProducerSettings", "Queue", "QueueConsumer", "QueueConsumerSettings", "QueueCounts", "QueueFullError",
+    "QueueMessage", "QueueOptions", "QueuePartition", "QueueStop", "QueueWorker", "Quorum", "QuorumProbe",
+    "QuorumVoter", "Quota", "QuotaEntity", "Reassignment", "RebalanceMove", "RecordMetadata", "RecordTooLargeError",
+    "RedriveOutcome", "Security", "SendFailedError", "SequenceError", "SettingsError", "SnsSubscription", "SnsTopic",
+    "SqsAttribute", "SqsMoveTask", "SqsQueue", "Subtopology", "Topic", "TopicExistsError", "TopicLag",
+    "TopicPartition", "Transaction", "TransactionAbortedError", "UnknownGroupError", "UnknownTopicError",
+    "UnreachablePeer", "UnreadableRange", "User", "json_as", "json_deserializer", "json_serializer", "process_span",
+]  # fmt: skip
 
-_MODULES = {
-    "Admin": "admin",
-    "Consumer": "consumer",
-    "ConsumerRecord": "records",
-    "OutputRecord": "records",
-    "Position": "records",
-    "Producer": "producer",
-    "QueueConsumer": "consumer.queue_consumer",
-    "QueueMessage": "records",
-    "RecordMetadata": "records",
-    "Security": "security",
-    "SettingsError": "connecting.errors",
-    "TopicPartition": "records",
-    "json_as": "json_types.reading",
-    "json_deserializer": "serializers",
-    "json_serializer": "serializers",
-    "process_span": "tracing",
+_NAMES = {
+    "admin": "Admin",
+    "aws_descriptions": "PeekedSqsMessage SnsSubscription SnsTopic SqsAttribute SqsMoveTask SqsQueue",
+    "connecting.errors": "SettingsError",
+    "consumer.consumer": "Consumer ConsumerSettings",
+    "consumer.queue_consumer": "JoinedQueue QueueConsumer QueueConsumerSettings",
+    "definitions": "DefinitionItem DefinitionsReport",
+    "descriptions": (
+        "AccessKey Acl Cluster ClusterNode Config ConfigChange ConfigResource CoordinatorShard"
+        " DelegationToken Feature FeatureUpgrade Group GroupMember GroupOffset GroupRebalance GroupTask"
+        " Listener LogDir LogDirPartition NodeCondition NodeDisconnection NodeStatus Partition"
+        " PartitionOutcome Quorum QuorumProbe QuorumVoter Quota QuotaEntity Reassignment RebalanceMove"
+        " Subtopology Topic Transaction UnreachablePeer User"
+    ),
+    "json_types.reading": "json_as",
+    "lag": "GroupLag Lag PartitionLag TopicLag",
+    "policies": "AmqpPolicy",
+    "producer.producer": "Producer ProducerSettings",
+    "queue_descriptions": (
+        "AmqpBinding AmqpExchange AmqpQueue BoundQueue CreatedQueue PeekedMessage Queue QueueCounts"
+        " QueuePartition QueueStop QueueWorker RedriveOutcome"
+    ),
+    "queue_options": "QueueOptions",
+    "records": "ConsumerRecord OutputRecord Position QueueMessage RecordMetadata TopicPartition",
+    "security": "Security",
+    "serializers": "json_deserializer json_serializer",
+    "tiers": "PartitionTiers UnreadableRange",
+    "tracing": "process_span",
 }
+_MODULES = {name: module for module, names in _NAMES.items() for name in names.split()}
 
 
 def __getattr__(name: str) -> Any:

@@ -33,12 +33,6 @@ def test_a_state_of_a_later_release_is_unknown():
     assert d.enum_text(message, "state") == "unknown"
 
 
-def test_lag():
-    assert d.GroupOffset("t", 0, 5, -1, "", 9).lag == 4
-    assert d.GroupOffset("t", 0, 5, -1, "", 3).lag == 0
-    assert d.GroupOffset("t", 0, 5, -1, "", -1).lag is None
-
-
 def test_the_cluster_and_its_quorum():
     listener = cluster_service_pb2.Listener(name="GRPC", host="h", port=1)
     node = cluster_service_pb2.ClusterNode(node_id=1, alive=True, listeners=[listener])

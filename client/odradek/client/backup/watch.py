@@ -1,7 +1,6 @@
 """Notes in the cluster how far `backup create`, `standby follow` and `migrate copy` are, for metrics and `doctor`.
 
-A note that cannot be written is left out: it must never fail or hold up the work that it is about. A cluster whose
-data format a note would raise gets none.
+A note that cannot be written is left out: it must never fail or hold up the work that it is about.
 """
 
 from __future__ import annotations
@@ -75,12 +74,10 @@ async def end_watch(calls: Calls, task: Task) -> None:
 async def _write(calls: Calls, last: ProgressNote, change: _Change) -> ProgressNote:
     """Store a change of a note, whose `noted_ms` is the present time. `last` is what this command knows of the note.
 
-    Returns the new note, or `last` if the cluster takes none."""
+    Returns the new note, or `last` if it cannot be written."""
     with suppress(OdradekError, TimeoutError):
         async with TimeLimit(_PATIENCE_S):
             report = await read_report(calls)
-            if not report.takes_notes:
-                return last
             stored = next((one for one in report.notes if one.key == last.key), None)
             note = _continued(last, stored)
             note.noted_ms = report.now_ms

@@ -1,7 +1,6 @@
 """The client's gRPC connections and calls. Start with `cluster`, which chooses a node, then `node_link`.
 
-`rpc` describes a method of the API, and `admin_calls` sends the requests of `Admin`. Released programs may import
-the names below from here.
+`rpc` describes a method of the API, and `admin_calls` sends the requests of `Admin`.
 
 How a client connects:
 
@@ -12,9 +11,3 @@ How a client connects:
 3. The client connects to each partition's leader at its advertised address. If that fails, or leads to another cluster,
    the client sends its records to a node that it can reach, and that node forwards them.
 """
-
-from odradek.client.connection.cluster import ClusterConnection, parse_addresses
-from odradek.client.connection.rpc import Rpc, rpc_of
-from odradek.client.errors import unavailable
-
-__all__ = ["ClusterConnection", "Rpc", "parse_addresses", "rpc_of", "unavailable"]

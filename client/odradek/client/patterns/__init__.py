@@ -12,70 +12,63 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from odradek.client.patterns.choreography import Participant, Reaction, SagaEvent, emit
-    from odradek.client.patterns.event_fold import Aggregate, ConflictError, Event, StoredEvent
-    from odradek.client.patterns.event_sourcing import EventStore
-    from odradek.client.patterns.idempotent import IdempotentHandler, MemorySeenStore, TopicSeenStore
-    from odradek.client.patterns.log_access import Cluster
+    from odradek.client.patterns.clock import Clock
+    from odradek.client.patterns.event_fold import Aggregate, ConflictError, Event, StoredEvent, Versioned
+    from odradek.client.patterns.event_sourcing import Committed, EventStore
+    from odradek.client.patterns.idempotent import (
+        IdempotentHandler,
+        MemorySeenStore,
+        SeenStore,
+        TopicSeenStore,
+    )
+    from odradek.client.patterns.log_access import Bounds, Cluster, Log, Reader, Writer
     from odradek.client.patterns.pubsub import Subscriber
-    from odradek.client.patterns.read_model import ReadModel
-    from odradek.client.patterns.request_reply import RemoteError, Requester, Responder
+    from odradek.client.patterns.read_model import ReadModel, RecordLocation
+    from odradek.client.patterns.request_reply import RemoteError, Requester, Responder, ResponderCounts
     from odradek.client.patterns.retry_policy import Reject, RetryPolicy
     from odradek.client.patterns.saga import Saga, SagaRunner, Step, StepContext
-    from odradek.client.patterns.service import running
-    from odradek.client.patterns.snapshots import MemorySnapshots, SnapshotTopic
+    from odradek.client.patterns.saga_state import Kind, Outcome
+    from odradek.client.patterns.service import Service, running
+    from odradek.client.patterns.snapshots import (
+        MemorySnapshots,
+        Snapshots,
+        SnapshotStore,
+        SnapshotTopic,
+        StateSnapshot,
+    )
+    from odradek.client.patterns.worker.attempts import WorkCounts
     from odradek.client.patterns.worker.middleware import WorkMessage
     from odradek.client.patterns.worker.redriving import redrive
-    from odradek.client.patterns.worker.work_queue import WorkQueue
+    from odradek.client.patterns.worker.work_queue import WorkQueue, WorkQueueSettings
 
 __all__ = [
-    "Aggregate",
-    "Cluster",
-    "ConflictError",
-    "Event",
-    "EventStore",
-    "IdempotentHandler",
-    "MemorySeenStore",
-    "MemorySnapshots",
-    "Participant",
-    "Reaction",
-    "ReadModel",
-    "Reject",
-    "RemoteError",
-    "Requester",
-    "Responder",
-    "RetryPolicy",
-    "Saga",
-    "SagaEvent",
-    "SagaRunner",
-    "SnapshotTopic",
-    "Step",
-    "StepContext",
-    "StoredEvent",
-    "Subscriber",
-    "TopicSeenStore",
-    "WorkMessage",
-    "WorkQueue",
-    "emit",
-    "redrive",
-    "running",
-]
+    "Aggregate", "Bounds", "Clock", "Cluster", "Committed", "ConflictError", "Event", "EventStore",
+    "IdempotentHandler", "Kind", "Log", "MemorySeenStore", "MemorySnapshots", "Outcome", "Participant", "Reaction",
+    "ReadModel", "Reader", "RecordLocation", "Reject", "RemoteError", "Requester", "Responder", "ResponderCounts",
+    "RetryPolicy", "Saga", "SagaEvent", "SagaRunner", "SeenStore", "Service", "SnapshotStore", "SnapshotTopic",
+    "Snapshots", "StateSnapshot", "Step", "StepContext", "StoredEvent", "Subscriber", "TopicSeenStore", "Versioned",
+    "WorkCounts", "WorkMessage", "WorkQueue", "WorkQueueSettings", "Writer", "emit", "redrive", "running",
+]  # fmt: skip
 
 _NAMES = {
     "choreography": "Participant Reaction SagaEvent emit",
-    "event_fold": "Aggregate ConflictError Event StoredEvent",
-    "event_sourcing": "EventStore",
-    "idempotent": "IdempotentHandler MemorySeenStore TopicSeenStore",
-    "log_access": "Cluster",
+    "clock": "Clock",
+    "event_fold": "Aggregate ConflictError Event StoredEvent Versioned",
+    "event_sourcing": "Committed EventStore",
+    "idempotent": "IdempotentHandler MemorySeenStore SeenStore TopicSeenStore",
+    "log_access": "Bounds Cluster Log Reader Writer",
     "pubsub": "Subscriber",
-    "read_model": "ReadModel",
-    "request_reply": "RemoteError Requester Responder",
+    "read_model": "ReadModel RecordLocation",
+    "request_reply": "RemoteError Requester Responder ResponderCounts",
     "retry_policy": "Reject RetryPolicy",
     "saga": "Saga SagaRunner Step StepContext",
-    "service": "running",
-    "snapshots": "MemorySnapshots SnapshotTopic",
+    "saga_state": "Kind Outcome",
+    "service": "Service running",
+    "snapshots": "MemorySnapshots SnapshotStore SnapshotTopic Snapshots StateSnapshot",
+    "worker.attempts": "WorkCounts",
     "worker.middleware": "WorkMessage",
     "worker.redriving": "redrive",
-    "worker.work_queue": "WorkQueue",
+    "worker.work_queue": "WorkQueue WorkQueueSettings",
 }
 _MODULES = {name: module for module, names in _NAMES.items() for name in names.split()}
 

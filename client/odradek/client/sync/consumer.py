@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Final, Generic, Self, Unpack
 
-from odradek.client import consumer
+from odradek.client.consumer import consumer
 from odradek.client.errors import ClosedError
 from odradek.client.records import ConsumerRecord, K, OutputRecord, TopicPartition, V
 from odradek.client.runtime.event_loop import steady_ms

@@ -17,10 +17,11 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any, Final, Generic, TypeVar, Unpack
 
-from odradek.client import producer, tracing
+from odradek.client import tracing
 from odradek.client.errors import ClosedError
 from odradek.client.outgoing.promises import ListPart, Promise
 from odradek.client.outgoing.record_checks import Checked, CheckedList, HeadersOfList
+from odradek.client.producer import producer
 from odradek.client.queue_options import CheckedOptions, QueueOptions, checked_options
 from odradek.client.records import HeadersLike, K, RecordMetadata, V
 from odradek.client.runtime.forking import check_not_inherited

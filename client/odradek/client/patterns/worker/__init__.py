@@ -9,6 +9,4 @@
 * `handlers` calls a handler inside its `middleware`, on the event loop or in one of the `handler_threads`.
   `forked_children` covers its forks, and `django_connections` is a built-in middleware.
 * `dead_letters` has the headers of a failed record, and `redriving` sends such records back.
-
-Programs configure the loggers by name, so their names lack this folder, as in `odradek.client.patterns.work_queue`.
 """
