@@ -42,6 +42,11 @@ def _authorization(snapshot: pb.ClusterSnapshot) -> str:
     return next((values.get(_AUTHORIZATION, "") for values in of_cluster), "")
 
 
+def _drop_authorization(source: pb.ClusterSnapshot) -> None:
+    for one in source.settings:
+        one.values.pop(_AUTHORIZATION, None)
+
+
 def _needs_guard(source: pb.ClusterSnapshot) -> bool:
     """Whether the ACLs of a backup were made for release 0.4.0, which has checked each queue behind an exchange."""
     return bool(source.acls) and _authorization(source) != "exchange"
@@ -69,8 +74,7 @@ class RestoredAmqp:
         # A cluster with ACLs guards the first routes that are restored, unless it has this setting.
         self._must_open = bool(target.acls) and not (target.amqp.bindings or _needs_guard(source))
         if self._stays_open:
-            for one in source.settings:
-                one.values.pop(_AUTHORIZATION, None)
+            _drop_authorization(source)
         self._policy_notes: list[str] = []
         chosen = names or {one.name: one.name for one in source.topics}
         settings, own, bound = group_settings(source), queue_topics(source), set()
