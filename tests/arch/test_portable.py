@@ -35,6 +35,7 @@ WITH_ANOTHER_WAY = (
     "node/api/amqp/frame_socket.py",
     "node/api/grpc/serving/relay.py",
     "node/api/http/server.py",
+    "node/definitions/reading/child_process.py",
     "node/net/liveness.py",
     "node/runtime/machine_limits.py",
     "proto/kafka/frames.py",

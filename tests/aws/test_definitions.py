@@ -107,26 +107,26 @@ def test_an_export_makes_the_same_cluster_and_an_import_updates_it(file):
 
 
 @pytest.mark.parametrize(
-    ("right", "wrong", "line", "note"),
+    ("right", "wrong", "place", "note"),
     [
-        ("Timeout: 60", "Timeout: -1", 15, "Invalid value for the parameter VisibilityTimeout"),
-        ("Timeout: 60", "Timeout: [1]", 15, "'VisibilityTimeout' cannot be"),
-        ("VisibilityTimeout", "Visibility", 15, "Unknown Attribute Visibility"),
-        ("tags: {cost", "tag: {cost", 15, "did you mean 'tags'"),
-        ("dead, max", "deat, max", 15, "'deat' is neither"),
-        ("dead, max", "pay.fifo, max", 15, "same type"),
-        ("Arns: [jobs]", "Arns: [other]", 15, "does not allow jobs"),
-        ("queue: jobs", "queue: job", 3, "subscriptions[0]: the SQS queue 'job' is neither"),
-        ("queue: jobs", "queue: pay.fifo", 3, "FIFO SQS Queues can not be subscribed"),
-        ("numeric", "numerical", 3, "subscriptions[0]: invalid FilterPolicy"),
-        ("{DisplayName: Events}", "{FifoTopic: true}", 3, "FifoTopic must be"),
+        ("Timeout: 60", "Timeout: -1", "sqs_queues[0]", "Invalid value for the parameter VisibilityTimeout"),
+        ("Timeout: 60", "Timeout: [1]", "sqs_queues[0]", "'VisibilityTimeout' cannot be"),
+        ("VisibilityTimeout", "Visibility", "sqs_queues[0]", "Unknown Attribute Visibility"),
+        ("tags: {cost", "tag: {cost", "sqs_queues[0]", "did you mean 'tags'"),
+        ("dead, max", "deat, max", "sqs_queues[0]", "'deat' is neither"),
+        ("dead, max", "pay.fifo, max", "sqs_queues[0]", "same type"),
+        ("Arns: [jobs]", "Arns: [other]", "sqs_queues[0]", "does not allow jobs"),
+        ("queue: jobs", "queue: job", "sns_topics[0]", "subscriptions[0]: the SQS queue 'job' is neither"),
+        ("queue: jobs", "queue: pay.fifo", "sns_topics[0]", "FIFO SQS Queues can not be subscribed"),
+        ("numeric", "numerical", "sns_topics[0]", "subscriptions[0]: invalid FilterPolicy"),
+        ("{DisplayName: Events}", "{FifoTopic: true}", "sns_topics[0]", "FifoTopic must be"),
     ],
 )
-def test_a_mistake_blocks_with_its_line(aws_broker, file, right, wrong, line, note):
+def test_a_mistake_blocks_with_its_place(aws_broker, file, right, wrong, place, note):
     file.write_text(FILE.replace(right, wrong))
     with aws_broker.admin() as admin:
         first = admin.import_definitions(file).obstacles[0]
-        assert first.place.endswith(f"line {line}")
+        assert first.place == place
         assert note in first.note
         assert '"pay.fifo"' not in admin.export_definitions()
 

@@ -25,7 +25,7 @@ class DefinitionItem(NamedTuple):
     name: str
     #: Empty for an entry that belongs to no virtual host.
     virtual_host: str
-    #: Where the entry is in the file, such as "queues[2], line 17".
+    #: Where the entry is in the file, such as "queues[2]".
     place: str
     #: "create", "update", "unchanged", "skipped", "blocking", or "failed" if the cluster has not made the change.
     outcome: str

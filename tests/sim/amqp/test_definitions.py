@@ -7,7 +7,8 @@ from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.amqp.staged_definitions import StagedDefinitions, binding, exchange, outcomes, queue
 from tests.sim.settings.stage import Stage
 
-from odradek.node.definitions.reading.document import UnreadableError
+from odradek.node.definitions.reading.document import parse_document
+from odradek.node.definitions.reading.errors import UnreadableError
 from odradek.node.metadata.image import ResourceType
 
 _numbers = itertools.count()
@@ -172,7 +173,7 @@ def test_the_limits_count_the_file_too(definitions, v):
     room = 40 - len(definitions.node.image.amqp_bindings)
     bindings = [binding("amq.topic", "q", str(key)) for key in range(room + 1)]
     report = definitions.load({"queues": [queue("q")], "bindings": bindings}, vhost=v)
-    assert [item.place.partition(",")[0] for item in report.obstacles] == [f"bindings[{room}]"]
+    assert [item.place for item in report.obstacles] == [f"bindings[{room}]"]
 
 
 def test_what_exists_and_differs_blocks_or_is_updated_but_stays_at_a_start(definitions, v):
@@ -205,8 +206,8 @@ def test_several_virtual_hosts_are_never_merged(definitions, v):
 def test_an_export_brings_another_cluster_to_the_same_state():
     with listening(Stage()) as stage:
         first = StagedDefinitions(stage)
-        assert set(outcomes(first.load(NATIVE))) == {"create"}
-        assert set(outcomes(first.load(NATIVE))) == {"unchanged"}
+        assert set(outcomes(first.load(parse_document(NATIVE)))) == {"create"}
+        assert set(outcomes(first.load(parse_document(NATIVE)))) == {"unchanged"}
         first.load(SHOP, vhost="a shop")
         StagedClient(stage).declare("private", exclusive=True)
         exported = first.export()

@@ -18,12 +18,12 @@ from typing import Any, Final
 
 from odradek.common import slices
 from odradek.node.config import ConfigError
-from odradek.node.definitions.importing import import_definitions, read_definitions
+from odradek.node.definitions.importing import import_definitions
 from odradek.node.definitions.once import note_loaded
 from odradek.node.definitions.plan import EntryOutcome, ImportOptions, ObstacleCause, Report
-from odradek.node.definitions.reading.document import UnreadableError
-from odradek.node.definitions.reading.files import DefinitionsFile, files_at
-from odradek.node.definitions.sections import Contents
+from odradek.node.definitions.reading.errors import UnreadableError
+from odradek.node.definitions.reading.files import DefinitionsFile, files_at, parse_files
+from odradek.node.definitions.sections import Contents, contents_of
 from odradek.node.metadata.image import MetadataImage
 from odradek.node.node import Node
 from odradek.node.requests.api import Route, settled
@@ -53,7 +53,7 @@ class StartDefinitions:
         self._is_loaded = asyncio.Event()
         try:
             files = files_at(path) if content is None else [DefinitionsFile(content)]
-            self._contents = slices.finish(read_definitions(files))
+            self._contents = slices.finish(contents_of(parse_files(files)))
         except UnreadableError as error:
             raise ConfigError(f"{self._source}: {error}") from None
 

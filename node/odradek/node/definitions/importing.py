@@ -6,7 +6,7 @@ An import is no transaction. One that ends early has made some of its changes, a
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from typing import Final
 
 from odradek.common import slices
@@ -29,8 +29,8 @@ from odradek.node.definitions.plan import (
     skipped,
 )
 from odradek.node.definitions.policies import PolicyChecker
-from odradek.node.definitions.reading.document import UnreadableError
-from odradek.node.definitions.reading.files import DefinitionsFile, parse_files
+from odradek.node.definitions.reading.child_process import parse_sent
+from odradek.node.definitions.reading.errors import UnreadableError
 from odradek.node.definitions.sections import AWS_SECTIONS, Contents, Section, contents_of, item_of
 from odradek.node.definitions.security.checker import SecurityChecker
 from odradek.node.definitions.topology import TopologyChecker
@@ -52,15 +52,9 @@ _VHOST_SECTIONS: Final = (Section.POLICIES, Section.EXCHANGES, Section.QUEUES, S
 _Check = Callable[[FileEntry], Awaitable[EntryVerdict]]
 
 
-def read_definitions(files: Sequence[DefinitionsFile]) -> Steps[Contents]:
-    """Parse files, and sort their entries into sections. Raises UnreadableError."""
-    documents = yield from parse_files(files)
-    return (yield from contents_of(documents))
-
-
 async def import_file(node: Node, context: RequestContext, content: bytes, options: ImportOptions) -> Report:
     """Import a file that a client has sent. Raises UnreadableError."""
-    contents = await slices.run(read_definitions([DefinitionsFile(content)]))
+    contents = await slices.run(contents_of({"": await parse_sent(content)}))
     if options.vhost is not None:
         source = await slices.run(_only_vhost(contents, options.vhost))
         await slices.run(_move_vhost_entries(contents, source, options.vhost))

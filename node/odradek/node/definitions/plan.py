@@ -62,7 +62,7 @@ class ImportOptions(NamedTuple):
 
 
 class FileEntry(NamedTuple):
-    """One object of a section. `place` says where it is, as in "queues[2], line 17"."""
+    """One object of a section. `place` says where it is, as in "queues[2]"."""
 
     fields: Mapping[str, Any]
     place: str

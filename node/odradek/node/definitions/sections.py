@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Final
+from typing import Any, Final
 
 from odradek.common.slices import Steps
 from odradek.node.amqp.json_forms import described
 from odradek.node.definitions.plan import EntryVerdict, FileEntry, ReportItem, blocking, closest, skipped
-from odradek.node.definitions.reading.document import Document, Located
+from odradek.node.definitions.reading.document import Document
 from odradek.proto.amqp.names import DEFAULT_VHOST
 
 _ABOUT_THE_FILE: Final = frozenset(
@@ -75,18 +75,17 @@ def contents_of(documents: Mapping[str, Document]) -> Steps[Contents]:
     contents = Contents()
     for file_name, document in documents.items():
         prefix = f"{file_name}: " if file_name else ""
-        is_definitions = any(key in _BY_KEY or key.endswith("_version") for key in document.sections)
-        for key, located in document.sections.items():
-            if key in _BY_KEY and isinstance(located.value, list):
-                yield from _add_entries(contents, _BY_KEY[key], located.value, prefix)
-            elif key == "metadata" and _chooses_queue_type(located.value):
-                fields = {"name": DEFAULT_VHOST, "metadata": located.value}
-                contents.entries[Section.VHOSTS].append(
-                    FileEntry(fields, f"{prefix}metadata, line {located.line}")
+        is_definitions = any(key in _BY_KEY or key.endswith("_version") for key in document)
+        for key, value in document.items():
+            if key in _BY_KEY and isinstance(value, list):
+                yield from _add_entries(contents, _BY_KEY[key], value, prefix)
+            elif key == "metadata" and _chooses_queue_type(value):
+                fields = {"name": DEFAULT_VHOST, "metadata": value}
+                contents.entries[Section.VHOSTS].append(FileEntry(fields, f"{prefix}metadata"))
+            elif verdict := _verdict_on_stray(key, value, is_definitions=is_definitions):
+                contents.strays.append(
+                    ReportItem("section", _printable(key), "", f"{prefix}top level", verdict)
                 )
-            elif verdict := _verdict_on_stray(key, located, is_definitions=is_definitions):
-                place = f"{prefix}line {located.line}"
-                contents.strays.append(ReportItem("section", _printable(key), "", place, verdict))
             yield
     return contents
 
@@ -96,20 +95,20 @@ def _chooses_queue_type(metadata: object) -> bool:
     return isinstance(metadata, Mapping) and metadata.get("default_queue_type") in ("quorum", "stream")
 
 
-def _add_entries(contents: Contents, section: Section, values: list[Located], prefix: str) -> Steps[None]:
-    for index, located in enumerate(values):
-        place = f"{prefix}{section.key}[{index}], line {located.line}"
-        if isinstance(located.value, dict):
-            contents.entries[section].append(FileEntry(located.value, place))
+def _add_entries(contents: Contents, section: Section, values: list[Any], prefix: str) -> Steps[None]:
+    for index, value in enumerate(values):
+        place = f"{prefix}{section.key}[{index}]"
+        if isinstance(value, dict):
+            contents.entries[section].append(FileEntry(value, place))
         else:
             verdict = blocking(f"an entry of '{section.key}' must be an object with fields, such as a name")
             contents.strays.append(ReportItem(section.value, "", "", place, verdict))
         yield
 
 
-def _verdict_on_stray(key: str, located: Located, *, is_definitions: bool) -> EntryVerdict | None:
+def _verdict_on_stray(key: str, value: object, *, is_definitions: bool) -> EntryVerdict | None:
     if key in _BY_KEY:
-        return blocking(f"it must be a list, not {described(located.value)}") if located.value else None
+        return blocking(f"it must be a list, not {described(value)}") if value else None
     if key in _ABOUT_THE_FILE or key.startswith(_FREE_PREFIXES):
         return None
     if meant := closest(key, _BY_KEY):

@@ -15,7 +15,7 @@ from odradek.node.calls.call import CallError
 from odradek.node.definitions.exporting import export_definitions
 from odradek.node.definitions.importing import import_file
 from odradek.node.definitions.plan import EntryOutcome, ImportOptions, ObstacleCause, Report
-from odradek.node.definitions.reading.document import UnreadableError
+from odradek.node.definitions.reading.errors import UnreadableError
 
 _PARAMETERS: Final = ("dry-run", "partial", "report")
 _OBSTACLES_NAMED_MAX: Final = 100

@@ -1,4 +1,5 @@
-"""Reads definitions files. Start at `files`, which chooses between `json_text` and `yaml_text`.
+"""Reads definitions files. Start at `document`, which calls `json.loads` or the loader of `yaml_text`.
 
-Both fill a `document` in short steps, because a library's own loader would hold the event loop for a large file.
+Either call would hold the event loop, so a file that a client sends is parsed in `child_process`. `files` finds the
+files that a node loads before it serves clients.
 """

@@ -1,23 +1,17 @@
-"""Finds definitions files on disk, and decodes and parses them."""
+"""Finds definitions files on disk, and parses them."""
 
 from __future__ import annotations
 
-import codecs
 import os
-import re
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from odradek.common import text_files
-from odradek.common.slices import Steps
-from odradek.node.definitions.reading.document import Document, UnreadableError
-from odradek.node.definitions.reading.json_text import read_json
+from odradek.node.definitions.reading.document import Document, parse_document
+from odradek.node.definitions.reading.errors import UnreadableError
 from odradek.proto.definitions import DEFINITIONS_BYTES_MAX, TOO_LARGE
 
 _SUFFIXES: Final = (".json", ".yaml", ".yml")
-_BYTES_PER_STEP: Final = 256 * 1024
-_FIRST_CHARACTER: Final = re.compile(r"\S")
 
 
 class DefinitionsFile(NamedTuple):
@@ -59,44 +53,12 @@ def _content_of(path: Path, bytes_max: int) -> bytes:
     return content
 
 
-def parse_files(files: Sequence[DefinitionsFile]) -> Steps[dict[str, Document]]:
+def parse_files(files: Sequence[DefinitionsFile]) -> dict[str, Document]:
     """Return the document of each file by its name. Raises UnreadableError."""
     documents = {}
     for file in files:
         try:
-            documents[file.name] = yield from _parse(file.content)
+            documents[file.name] = parse_document(file.content)
         except UnreadableError as error:
             raise UnreadableError(f"{file.name}: {error}" if file.name else str(error)) from None
     return documents
-
-
-def _parse(content: bytes) -> Steps[Document]:
-    if len(content) > DEFINITIONS_BYTES_MAX:
-        raise UnreadableError(TOO_LARGE)
-    text = yield from _decode(content)
-    first = _FIRST_CHARACTER.search(text)
-    if first is None:
-        raise UnreadableError("the file is empty")
-    if first[0] in "{/":  # JSON may begin with a comment
-        return (yield from read_json(text))
-    from odradek.node.definitions.reading.yaml_text import read_yaml  # PyYAML takes long to import
-
-    return (yield from read_yaml(text))
-
-
-def _decode(content: bytes) -> Steps[str]:
-    encoding = text_files.encoding_of(content)
-    decoder = codecs.getincrementaldecoder(encoding)()
-    parts: list[str] = []
-    for start in range(0, len(content), _BYTES_PER_STEP):
-        end = start + _BYTES_PER_STEP
-        try:
-            parts.append(decoder.decode(content[start:end], final=end >= len(content)))
-        except UnicodeDecodeError as error:
-            parts.append(error.object[: error.start].decode(encoding, "replace"))
-            line = sum(part.count("\n") for part in parts) + 1
-            raise UnreadableError(f"line {line} is not {encoding.upper()}: save the file as UTF-8") from None
-        yield
-    if parts:
-        parts[0] = parts[0].lstrip(text_files.MARK)
-    return "".join(parts)

@@ -1,4 +1,4 @@
-"""Reads definitions in YAML, from the events of PyYAML's parser. It builds only JSON's types. Pure.
+"""Configures PyYAML's loader for definitions, so that it builds only JSON's types and refuses a repeated key. Pure.
 
 Plain values follow YAML 1.2 and not PyYAML's 1.1, so `no`, `010`, `12:30` and `2024-01-01` stay texts.
 """
@@ -6,18 +6,15 @@ Plain values follow YAML 1.2 and not PyYAML's 1.1, so `no`, `010`, `12:30` and `
 from __future__ import annotations
 
 import re
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NoReturn
 
 import yaml
 
-from odradek.common.slices import Steps
-from odradek.node.definitions.reading.document import Document, Located, UnreadableError
+from odradek.node.definitions.reading.errors import UnreadableError
 
-_VALUES_MAX: Final = 2_000_000
-"""An alias counts with all that it stands for."""
-_DEPTH_MAX: Final = 40
+_PLAIN_TAG: Final = "tag:odradek:plain"
+"""Of every value that has neither quotes nor a tag."""
 _MERGE_KEY: Final = "<<"
-_TEXT_TAG: Final = "tag:yaml.org,2002:str"
 _WORDS: Final = {
     **dict.fromkeys(("", "~", "null", "Null", "NULL")),
     **dict.fromkeys(("true", "True", "TRUE"), True),
@@ -25,146 +22,44 @@ _WORDS: Final = {
 }
 _WHOLE_NUMBER: Final = re.compile(r"-?(0|[1-9][0-9]{0,30})")
 _FRACTION: Final = re.compile(r"-?(0|[1-9][0-9]{0,30})\.[0-9]{1,30}([eE][-+]?[0-9]{1,3})?")
-_LOADER: Final = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+_BaseLoader: Any = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
 
 
-class _Anchored(NamedTuple):
-    """The value that an alias stands for, and the number of values in it."""
-
-    value: Any
-    size: int
-
-
-def read_yaml(text: str) -> Steps[Document]:
-    """Parse a definitions file in YAML. Raises UnreadableError."""
+def parse_yaml(text: str, depth_max: int) -> Any:
+    """Raises UnreadableError."""
     try:
-        return (yield from _YamlReader(text).read())
+        return _JsonTypesLoader(text, depth_max).get_single_data()
     except yaml.MarkedYAMLError as error:
-        reason = " ".join(filter(None, [error.problem, error.context]))
-        if "alias" in reason:
-            reason += ": put a text that begins with * in quotes"
+        reason = ", ".join(filter(None, [error.context, error.problem]))
+        if "alias" in reason:  # without its name, which may be a password
+            reason = "this is no known alias: put a text that begins with * in quotes"
         raise _error(reason, error.problem_mark) from None
     except yaml.reader.ReaderError as error:
         line = text.encode()[: error.position].count(b"\n") + 1
         raise UnreadableError(f"line {line}: {error.reason}") from None
+    except RecursionError:
+        raise UnreadableError(f"aliases are nested more than {depth_max} deep") from None
 
 
-class _YamlReader:
-    """Builds values from events, within limits."""
+class _JsonTypesLoader(_BaseLoader):  # type: ignore[misc]
+    """Limits the depth, because the loader's C code would overflow its stack."""
 
-    def __init__(self, text: str) -> None:
-        self._events = yaml.parse(text, _LOADER)
-        self._anchors: dict[str, _Anchored] = {}
-        self._value_count = 0
-        self._document = Document()
+    def __init__(self, text: str, depth_max: int) -> None:
+        super().__init__(text)
+        self._depth_max = depth_max
+        self._depth = 0
 
-    def read(self) -> Steps[Document]:
-        next(self._events)  # the start of the stream
-        if not isinstance(next(self._events), yaml.DocumentStartEvent):
-            raise UnreadableError("the file has only comments")
-        first = next(self._events)
-        if not isinstance(first, yaml.MappingStartEvent):
-            raise _error(
-                "expected definitions: a JSON object, or YAML with sections like 'queues:'", first.start_mark
-            )
-        while not isinstance(key := next(self._events), yaml.MappingEndEvent):
-            yield from self._read_section(key)
-        next(self._events)  # the end of the document
-        if isinstance(second := next(self._events), yaml.DocumentStartEvent):
-            raise _error("a second document begins: join the two", second.start_mark)
-        return self._document
+    def descend_resolver(self, parent: yaml.Node, _index: object) -> None:
+        self._depth += 1
+        if self._depth > self._depth_max:
+            raise _error(f"values are nested more than {self._depth_max} deep", parent.start_mark)
 
-    def _read_section(self, key: Any) -> Steps[None]:
-        name = _key_of(key)
-        first = next(self._events)
-        if not isinstance(first, yaml.SequenceStartEvent):
-            value = yield from self._read_value(first, depth=1)
-            if isinstance(value, list):
-                raise _error("a whole section cannot be an alias", first.start_mark)
-            self._document.add_section(name, Located(value, _line_of(key)))
-            return
-        self._document.add_section(name, Located([], _line_of(key)))
-        count_before = self._value_count
-        values = []
-        while not isinstance(event := next(self._events), yaml.SequenceEndEvent):
-            values.append((yield from self._read_value(event, depth=2)))
-            self._document.add_entry(name, Located(values[-1], _line_of(event)))
-        self._anchor(first, values, count_before)
-
-    def _read_value(self, first: Any, depth: int) -> Steps[Any]:
-        yield
-        if isinstance(first, yaml.AliasEvent):
-            return self._aliased(first)
-        if first.tag not in (None, _TEXT_TAG):
-            raise _error("tags are not supported: put a text that begins with ! in quotes", first.start_mark)
-        if depth > _DEPTH_MAX:
-            raise _error(f"values are nested more than {_DEPTH_MAX} deep", first.start_mark)
-        count_before = self._value_count
-        self._count(1, first)
-        if isinstance(first, yaml.ScalarEvent):
-            value = _scalar_of(first)
-        elif isinstance(first, yaml.SequenceStartEvent):
-            value = yield from self._read_list(depth)
-        else:
-            value = yield from self._read_mapping(depth)
-        self._anchor(first, value, count_before)
-        return value
-
-    def _read_list(self, depth: int) -> Steps[list[Any]]:
-        values = []
-        while not isinstance(event := next(self._events), yaml.SequenceEndEvent):
-            values.append((yield from self._read_value(event, depth + 1)))
-        return values
-
-    def _read_mapping(self, depth: int) -> Steps[dict[str, Any]]:
-        fields: dict[str, Any] = {}
-        merged: dict[str, Any] = {}
-        while not isinstance(key := next(self._events), yaml.MappingEndEvent):
-            name = _key_of(key)
-            value = yield from self._read_value(next(self._events), depth + 1)
-            if name in fields:
-                raise _error(f"'{name:.80}' is given twice: begin a new entry with '- '", key.start_mark)
-            if name == "routing_key" and value is None:
-                raise _error(
-                    "routing_key has no value: write \"\", and put a key like '#' in quotes", key.start_mark
-                )
-            if name == _MERGE_KEY:
-                merged = _merged(value, key) | merged
-            else:
-                fields[name] = value
-        return merged | fields
-
-    def _anchor(self, first: Any, value: Any, count_before: int) -> None:
-        if first.anchor:
-            self._anchors[first.anchor] = _Anchored(value, self._value_count - count_before)
-
-    def _aliased(self, alias: Any) -> Any:
-        anchored = self._anchors.get(alias.anchor)
-        if anchored is None:
-            raise _error(
-                "this alias has no anchor: put a text that begins with * in quotes", alias.start_mark
-            )
-        self._count(anchored.size, alias)
-        return anchored.value
-
-    def _count(self, values: int, event: Any) -> None:
-        self._value_count += values
-        if self._value_count > _VALUES_MAX:
-            raise _error(
-                f"the file has more than {_VALUES_MAX} values, with those of its aliases", event.start_mark
-            )
+    def ascend_resolver(self) -> None:
+        self._depth -= 1
 
 
-def _key_of(event: Any) -> str:
-    if not isinstance(event, yaml.ScalarEvent):
-        raise _error("a key must be a text: put a value that begins with {{ in quotes", event.start_mark)
-    return str(event.value)
-
-
-def _scalar_of(event: Any) -> Any:
-    text = event.value
-    if event.style or event.tag:
-        return text
+def _plain(loader: _JsonTypesLoader, node: yaml.Node) -> Any:
+    text = loader.construct_scalar(node)
     if text in _WORDS:
         return _WORDS[text]
     if _WHOLE_NUMBER.fullmatch(text):
@@ -172,19 +67,45 @@ def _scalar_of(event: Any) -> Any:
     return float(text) if _FRACTION.fullmatch(text) else text
 
 
-def _merged(value: Any, key: Any) -> dict[str, Any]:
+def _mapping(loader: _JsonTypesLoader, node: yaml.Node) -> dict[str, Any]:
+    if not isinstance(node, yaml.MappingNode):
+        _refuse_tag(loader, node)
+    fields: dict[str, Any] = {}
+    for key, value in node.value:
+        if not isinstance(key, yaml.ScalarNode):
+            raise _error("a key must be a text: put a value that begins with {{ in quotes", key.start_mark)
+        if key.value in fields:
+            reason = f"'{key.value:.80}' is given twice: join the two, or begin a new entry with '- '"
+            raise _error(reason, key.start_mark)
+        fields[key.value] = loader.construct_object(value)
+        if key.value == "routing_key" and fields[key.value] is None:
+            raise _error(
+                "routing_key has no value: write \"\", and put a key like '#' in quotes", key.start_mark
+            )
+    return _merged(fields.pop(_MERGE_KEY, []), node) | fields
+
+
+def _merged(value: Any, node: yaml.Node) -> dict[str, Any]:
     """Return the fields that a merge key brings. Of several mappings, the first wins."""
     merged: dict[str, Any] = {}
     for mapping in reversed(value) if isinstance(value, list) else [value]:
         if not isinstance(mapping, dict):
-            raise _error(f"{_MERGE_KEY} needs a mapping, or a list of mappings", key.start_mark)
+            raise _error(f"{_MERGE_KEY} needs a mapping, or a list of mappings", node.start_mark)
         merged.update(mapping)
     return merged
 
 
-def _line_of(event: Any) -> int:
-    return int(event.start_mark.line) + 1
+def _refuse_tag(_loader: _JsonTypesLoader, node: yaml.Node) -> NoReturn:
+    raise _error("tags are not supported: put a text that begins with ! in quotes", node.start_mark)
 
 
 def _error(reason: str, mark: Any) -> UnreadableError:
     return UnreadableError(f"line {mark.line + 1}, column {mark.column + 1}: {reason}")
+
+
+_JsonTypesLoader.add_implicit_resolver(_PLAIN_TAG, re.compile(""), None)
+_JsonTypesLoader.add_constructor(_PLAIN_TAG, _plain)
+_JsonTypesLoader.add_constructor(_JsonTypesLoader.DEFAULT_SCALAR_TAG, _JsonTypesLoader.construct_scalar)
+_JsonTypesLoader.add_constructor(_JsonTypesLoader.DEFAULT_SEQUENCE_TAG, _JsonTypesLoader.construct_sequence)
+_JsonTypesLoader.add_constructor(_JsonTypesLoader.DEFAULT_MAPPING_TAG, _mapping)
+_JsonTypesLoader.add_constructor(None, _refuse_tag)

@@ -7,7 +7,7 @@ from odradek.node.api.grpc.methods import GrpcCall
 from odradek.node.api.grpc.refusal import invalid
 from odradek.node.definitions import exporting, importing
 from odradek.node.definitions.plan import ImportOptions, Report
-from odradek.node.definitions.reading.document import UnreadableError
+from odradek.node.definitions.reading.errors import UnreadableError
 from odradek.v1 import config_service_pb2 as pb
 
 

@@ -17,7 +17,7 @@ def test_import_reports_each_entry_and_export_gives_what_was_loaded(odradek, tmp
     path.write_text(FILE)
     blocked = odradek("definitions", "import", str(path), "--vhost", "cli")
     assert blocked.code == 1
-    assert "queues[1], line 3  Odradek has no streams" in blocked.out
+    assert "queues[1]  Odradek has no streams" in blocked.out
     assert blocked.out.endswith("nothing was changed: create 1, blocking 1\n")
     partial = odradek("definitions", "import", str(path), "--vhost", "cli", "--partial", "--json")
     assert partial.code == 5
