@@ -15,6 +15,7 @@ from odradek.client.backup.saving import create, packing, scrubbing, service
 from odradek.client.backup.saving.service import BackupService, ServiceOptions
 from odradek.client.errors import from_reason
 from odradek.proto.kafka.record_batch import build_new_batch, iter_headers, iter_records, stamp
+from odradek.proto.progress_notes import ProgressReport
 from odradek.v1 import backup_service_pb2 as pb
 from odradek.v1 import config_service_pb2 as config_pb
 from odradek.v1 import log_service_pb2 as log_pb
@@ -96,7 +97,8 @@ class Cluster:
     async def send(self, request):
         if self.fault:
             raise self.fault
-        return config_pb.ListConfigsResponse()
+        report = ProgressReport(round(now_s() * 1000), True, [])
+        return config_pb.ListConfigsResponse(configs=[{"value": report.encode()}])
 
     async def snapshot(self):
         defaults = {
