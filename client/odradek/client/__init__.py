@@ -93,7 +93,6 @@ if TYPE_CHECKING:
         UnknownGroupError,
         UnknownTopicError,
     )
-    from odradek.client.json_types.reading import json_as
     from odradek.client.lag import GroupLag, Lag, PartitionLag, TopicLag
     from odradek.client.policies import AmqpPolicy
     from odradek.client.producer.producer import Producer, ProducerSettings
@@ -121,7 +120,7 @@ if TYPE_CHECKING:
         TopicPartition,
     )
     from odradek.client.security import Security
-    from odradek.client.serializers import json_deserializer, json_serializer
+    from odradek.client.serializers import json_as, json_deserializer, json_serializer
     from odradek.client.tiers import PartitionTiers, UnreadableRange
     from odradek.client.tracing import process_span
 
@@ -159,7 +158,6 @@ _NAMES = {
         " PartitionOutcome Quorum QuorumProbe QuorumVoter Quota QuotaEntity Reassignment RebalanceMove"
         " Subtopology Topic Transaction UnreachablePeer User"
     ),
-    "json_types.reading": "json_as",
     "lag": "GroupLag Lag PartitionLag TopicLag",
     "policies": "AmqpPolicy",
     "producer.producer": "Producer ProducerSettings",
@@ -170,7 +168,7 @@ _NAMES = {
     "queue_options": "QueueOptions",
     "records": "ConsumerRecord OutputRecord Position QueueMessage RecordMetadata TopicPartition",
     "security": "Security",
-    "serializers": "json_deserializer json_serializer",
+    "serializers": "json_as json_deserializer json_serializer",
     "tiers": "PartitionTiers UnreadableRange",
     "tracing": "process_span",
 }

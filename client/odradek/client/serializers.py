@@ -8,38 +8,70 @@ from __future__ import annotations
 import inspect
 import json
 from collections.abc import Callable, Mapping
-from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from contextlib import suppress
+from functools import cache, partial
+from typing import Any, Final, TypeAlias, TypeVar, overload
 
 from odradek.client.errors import DeserializationError
 from odradek.client.json_types.framing import without_schema_id
-from odradek.client.json_types.writing import CACHED_CLASSES, Check, JsonWriter, unchecked_json
 from odradek.client.records import ConsumerRecord
 
 Convert: TypeAlias = Callable[[Any], Any]
+T = TypeVar("T")
+
+_PLAIN_DATA: Final = (dict, list, tuple, str, int, float)
+_PLAIN_ENCODER: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
 
 def json_serializer(value: Any, *, check: bool = True) -> bytes:
     """Encode a value as compact JSON in UTF-8, which `json_as` reads back.
 
     The value may contain dataclasses, pydantic models, enums, sets and Django's lazy strings. A datetime, date, time,
-    timedelta, UUID or Decimal becomes the string that pydantic writes, also as the key of a dict.
+    timedelta, UUID, Decimal or path becomes the string that pydantic writes, also as the key of a dict.
 
-    Raises TypeError or ValueError for a value that JSON cannot represent, such as bytes or NaN. Raises TypeError, with
-    the class and the field, for an object that its own class would read back changed, such as a model with a
-    `SecretStr`. With `check=False`, such an object is written too."""
-    return _CHECKING_WRITER.write(value) if check else unchecked_json(value)
-
-
-@lru_cache(CACHED_CLASSES)
-def _check_of(kind: type) -> Check | None:
-    # Its imports would slow the start of every program.
-    from odradek.client.json_types.round_trip import check_of
-
-    return check_of(kind)
+    Raises TypeError or ValueError for a value that JSON cannot represent, such as NaN, or bytes outside a model. Each
+    dataclass or model is read back and compared. Raises TypeError, with the class and the field, if `json_as` refuses
+    the class, if a value has the wrong type, or if the object would arrive changed, such as a model with a `SecretStr`.
+    With `check=False`, such an object is written too."""
+    if isinstance(value, _PLAIN_DATA):
+        with suppress(TypeError):  # a part of it needs pydantic
+            return _PLAIN_ENCODER.encode(value).encode()
+    return _typed_writer(check)(value)
 
 
-_CHECKING_WRITER: Final = JsonWriter(_check_of)
+@cache
+def _typed_writer(is_checked: bool) -> Callable[[Any], bytes]:
+    from odradek.client.json_types import round_trip, writing
+
+    return partial(writing.write, check=round_trip.check if is_checked else None)
+
+
+@overload
+def json_as(kind: type[T]) -> Callable[[bytes], T]: ...
+@overload
+def json_as(kind: Any) -> Callable[[bytes], Any]: ...
+def json_as(kind: Any) -> Callable[[bytes], Any]:
+    """Return a deserializer that reads JSON as `kind`, such as a dataclass, a pydantic model or a union of them.
+
+    `kind` and its fields may be str, int, float, bool, None, Any, datetime, date, time, timedelta, UUID, Decimal,
+    paths, enums, literals, lists, sets, tuples, dicts, unions, dataclasses, typed dicts, named tuples and models. The
+    classes of a union need a `Literal` field with the same name, whose value says which class a message has. `json_as`
+    raises TypeError for a type that pydantic cannot read, and for a union whose members JSON cannot tell apart, such as
+    `UUID | str`.
+
+    The deserializer ignores unknown fields. It raises pydantic's `ValidationError`, which is a ValueError, with the
+    path of the field, for a missing field or a value of the wrong type. It is strict: neither `"5"` nor `true` is an
+    int, and a number is no time, because it has no unit. Inside a model, the model's own rules apply.
+
+    The id of a JSON Schema before the JSON, as in Confluent's wire format, is skipped.
+    """
+    from odradek.client.json_types.reading import reader_of
+
+    return partial(_read_unframed, reader_of(kind))
+
+
+def _read_unframed(read: Callable[[bytes], Any], data: bytes) -> Any:
+    return read(without_schema_id(data))
 
 
 def json_deserializer(data: bytes) -> Any:

@@ -11,7 +11,10 @@ import subprocess
 import sys
 import time
 import urllib.request
+from dataclasses import make_dataclass
+from decimal import Decimal
 from pathlib import Path
+from typing import Literal
 
 import confluent_kafka
 import grpc
@@ -19,6 +22,7 @@ import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 from grpc_reflection.v1alpha import reflection_pb2, reflection_pb2_grpc
 
+from odradek.client import json_as, json_serializer
 from odradek.client.errors import OdradekError
 from odradek.client.sync import Admin, Consumer, Producer
 from odradek.v1 import topic_service_pb2, topic_service_pb2_grpc
@@ -52,6 +56,14 @@ def test_a_kafka_client_and_the_python_client_meet_in_the_fixture(odradek_broker
     with Consumer(odradek_broker.grpc_servers, topics=["orders"], group_id="billing") as consumer:
         records = iter(consumer)
         assert [next(records).value, next(records).value] == [b"a" * 1000, b"b"]
+
+
+def test_a_typed_message_comes_back():
+    placed = make_dataclass("Placed", [("type", Literal["placed"])])
+    refunded = make_dataclass("Refunded", [("type", Literal["refunded"]), ("amount", Decimal)])
+    envelope = make_dataclass("Envelope", [("event", placed | refunded)])
+    sent = envelope(refunded("refunded", Decimal("12.10")))
+    assert json_as(envelope)(json_serializer(sent)) == sent
 
 
 def test_errors_stubs_health_and_reflection(odradek_broker):

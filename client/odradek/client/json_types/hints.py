@@ -1,7 +1,9 @@
-"""Removes aliases and other wrappers from type hints, and fills in their type variables."""
+"""Takes type hints apart: removes their wrappers, fills in their type variables, and finds the types in them."""
 
 from __future__ import annotations
 
+import dataclasses
+from collections.abc import Iterator
 from inspect import get_annotations
 from types import UnionType
 from typing import (
@@ -9,6 +11,7 @@ from typing import (
     Any,
     Final,
     Generic,
+    Literal,
     NotRequired,
     Required,
     TypeVar,
@@ -18,10 +21,33 @@ from typing import (
     get_type_hints,
 )
 
+from pydantic import BaseModel
+
+
+def is_model(kind: Any) -> bool:
+    return get_origin(kind) is None and isinstance(kind, type) and issubclass(kind, BaseModel)
+
+
+def is_typed_dict(kind: Any) -> bool:
+    return hasattr(kind, "__required_keys__")
+
+
+def is_named_tuple(kind: Any) -> bool:
+    return hasattr(kind, "_field_defaults")
+
+
+def origin_of(hint: Any) -> Any:
+    """Return `list` for `list[int]`. A type without arguments stays as it is."""
+    return get_origin(hint) or hint
+
+
+def name_of(hint: Any) -> str:
+    return getattr(hint, "__name__", "the union")
+
 
 def unwrapped(hint: Any) -> Any:
     """Return the type behind `Annotated`, `NewType`, `Final`, a `type` statement and the like."""
-    origin = get_origin(hint) or hint
+    origin = origin_of(hint)
     if origin in (Annotated, Required, NotRequired, Final) and get_args(hint):
         return unwrapped(get_args(hint)[0])
     if hasattr(hint, "__supertype__"):
@@ -44,29 +70,48 @@ def members_of(hint: Any) -> list[Any]:
 
 
 def field_hints(hint: Any) -> dict[str, Any]:
-    """Return the types of the fields of a class, or of a generic one such as `Envelope[Order]`."""
-    kind = get_origin(hint) or hint
+    """Return the types of the fields of a class, or of a generic one such as `Envelope[Order]`.
+
+    A type without fields has none. Raises NameError if an annotation names something that is not defined."""
+    kind = origin_of(hint)
+    if is_model(kind):
+        kind.model_rebuild()
+        return {name: field.annotation for name, field in kind.model_fields.items()}
+    if dataclasses.is_dataclass(kind):
+        names = [field.name for field in dataclasses.fields(kind)]
+    elif is_typed_dict(kind):
+        names = list(kind.__annotations__)
+    elif is_named_tuple(kind):
+        names = kind._fields
+    else:
+        return {}
     hints = get_type_hints(kind, include_extras=True)
-    return {name: _filled(one, _variables_for(name, hint)) for name, one in hints.items()}
+    return {name: _filled(hints.get(name, Any), _variables_for(name, hint)) for name in names}
 
 
-def unparametrized(kind: type) -> type:
-    """Return `Page` for the model `Page[Order]`, which pydantic makes a subclass. Other classes stay as they are."""
-    return getattr(kind, "__pydantic_generic_metadata__", {}).get("origin") or kind
-
-
-def name_of(hint: Any) -> str:
-    return getattr(hint, "__name__", "value")
+def parts_of(hint: Any, at: str, seen: list[Any] | None = None) -> Iterator[tuple[Any, str]]:
+    """Yield a type and each type in it, once and without wrappers, with the name of the field that has it."""
+    seen = [] if seen is None else seen  # a list, because a hint need not be hashable
+    hint = unwrapped(hint)
+    if hint in seen:
+        return
+    seen.append(hint)
+    yield hint, at
+    for name, field in field_hints(hint).items():
+        yield from parts_of(field, f"{name_of(hint)}.{name}", seen)
+    if get_origin(hint) is not Literal:
+        for argument in get_args(hint):
+            yield from parts_of(argument, at, seen)
 
 
 def _variables_for(name: str, hint: Any) -> dict[Any, Any]:
     """Return the type variables of the class that declares a field. A subclass may give them other types."""
-    kind = get_origin(hint) or hint
+    kind = origin_of(hint)
     variables = dict(zip(getattr(kind, "__parameters__", ()), get_args(hint), strict=False))
     if name in get_annotations(kind) and not issubclass(kind, dict):  # a typed dict copies its bases' fields
         return variables
     for base in vars(kind).get("__orig_bases__", kind.__bases__):
-        if _has_field(get_origin(base) or base, name):
+        if _has_field(origin_of(base), name):
             return _variables_for(name, _filled(base, variables))
     return variables
 

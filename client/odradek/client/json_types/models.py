@@ -1,95 +1,60 @@
-"""Reads a pydantic model that is part of another type, and notes how well it fits."""
+"""Checks a pydantic model, which is read by its own rules, for the places at which these rules would guess."""
 
 from __future__ import annotations
 
-import json
-from typing import Any, Literal, get_origin
+from collections import deque
+from collections.abc import Mapping
+from functools import partial
+from itertools import combinations
+from typing import Annotated, Any
 
-from odradek.client.json_types.fit import Fit, with_floats
-from odradek.client.json_types.model_schemas import model_reader
-from odradek.client.json_types.objects import note_fields
+from pydantic import AfterValidator, BaseModel
 
-
-def is_model(kind: Any) -> bool:
-    return hasattr(kind, "model_validate_json")
-
-
-def read_model(kind: Any, value: Any, at: str, fit: Fit) -> Any:
-    given = with_floats(value)
-    try:
-        model = model_reader(kind)(json.dumps(given))
-    except ValueError as error:
-        if not fit.is_compared:
-            error.add_note(f"while reading {at}")
-            raise  # the program may catch pydantic's ValidationError
-        _note_failure(kind, given, error, at, fit)
-        return None
-    if fit.is_compared:
-        _note_differences(_as_written(model, given, at, fit), given, at, fit)
-    return model
+from odradek.client.json_types.hints import is_model, members_of, parts_of
+from odradek.client.json_types.unions import objects_among, tag_of
 
 
-def _as_written(model: Any, given: Any, at: str, fit: Fit) -> Any:
-    """Return what the model's declared fields write, under the names that the JSON has. Note its tags."""
-    kind = type(model)
-    try:
-        written = model.model_dump(mode="json", by_alias=True, exclude=set(model.model_extra or ()) or None)
-    except ValueError:  # a validator has made an object that has no serializer
-        written = {}
-    if type(given) is not dict or type(written) is not dict:
-        return written
-    fit.named.update(f"{at}.{name}" for name in _tags(kind) & given.keys())
-    # A field with `exclude=True` is read, but not written.
-    read = {name: given[name] for name in _declared(kind) & given.keys()}
-    return read | _under_given_names(kind, written, given)
+def checked_model(model: type[BaseModel]) -> Any:
+    """Return the type to read a model as. Raises TypeError for a union without a tag, and for a one-way alias."""
+    optional_tags: dict[type, set[str]] = {}
+    for part, at in parts_of(model, model.__name__):
+        if is_model(part):
+            _refuse_one_way_aliases(part)
+        for pair in combinations(objects_among(members_of(part)), 2):
+            tag = tag_of(pair, at)
+            for member in filter(is_model, pair):
+                if not member.model_fields[tag].is_required():
+                    optional_tags.setdefault(member, set()).add(tag)
+    if not optional_tags:
+        return model
+    return Annotated[model, AfterValidator(partial(_require_tags, optional_tags))]
 
 
-def _note_differences(written: Any, given: Any, at: str, fit: Fit) -> None:
-    """Compare the JSON with what the model that was read from it would write."""
-    if type(written) is not type(given):
-        fit.converted.add(at)
-    elif type(given) is dict:
-        note_fields(set(written), set(given), at, fit)
-        for name in written.keys() & given.keys():
-            _note_differences(written[name], given[name], f"{at}.{name}", fit)
-    elif type(given) is list:
-        for index, (one, other) in enumerate(zip(written, given, strict=False)):
-            _note_differences(one, other, f"{at}[{index}]", fit)
+def _refuse_one_way_aliases(model: type[BaseModel]) -> None:
+    """A field that is written under a name that is not read would come back as its default."""
+    is_read_by_name = model.model_config.get("populate_by_name") or model.model_config.get("validate_by_name")
+    for name, field in model.model_fields.items():
+        written = field.serialization_alias or name
+        alias = field.validation_alias or name
+        is_read = written in getattr(alias, "choices", [alias]) or (is_read_by_name and written == name)
+        if not is_read and not field.exclude:
+            raise TypeError(
+                f"{model.__name__}.{name} is written as {written!r}, and is not read under that name: "
+                "add the name to its validation_alias, with AliasChoices"
+            )
 
 
-def _note_failure(kind: Any, given: Any, error: ValueError, at: str, fit: Fit) -> None:
-    if type(given) is dict:
-        note_fields(_declared(kind), set(given), at, fit)
-    if not hasattr(error, "errors"):
-        fit.fail(at, error)
-        return
-    for one in error.errors():
-        path = "".join(f"[{step}]" if isinstance(step, int) else f".{step}" for step in one["loc"])
-        if one["type"] == "missing" or one["input"] is None:
-            fit.missing.add(at + path)
-        fit.fail(at + path, one["msg"])
-
-
-def _declared(kind: Any) -> set[str]:
-    return {spelling for name in kind.model_fields for spelling in _spellings(kind, name)}
-
-
-def _spellings(kind: Any, name: str) -> list[str]:
-    """Return the names that a field may have in JSON, beginning with the one that the model writes."""
-    field = kind.model_fields[name]
-    aliases = getattr(field.validation_alias, "choices", [field.validation_alias])
-    return [one for one in (field.serialization_alias or name, name, *aliases) if isinstance(one, str)]
-
-
-def _under_given_names(kind: Any, written: dict[str, Any], given: dict[str, Any]) -> dict[str, Any]:
-    """Rename the fields that the model has read under one name and writes under another."""
-    renamed = {}
-    for name in kind.model_fields:
-        spellings = _spellings(kind, name)
-        renamed[spellings[0]] = next((one for one in spellings if one in given), spellings[0])
-    return {renamed.get(name, name): value for name, value in written.items()}
-
-
-def _tags(kind: Any) -> set[str]:
-    names = [name for name, field in kind.model_fields.items() if get_origin(field.annotation) is Literal]
-    return {spelling for name in names for spelling in _spellings(kind, name)}
+def _require_tags(tags: Mapping[type, set[str]], value: Any) -> Any:
+    """Raise ValueError if a tag has its value from its default, for pydantic has then guessed the class."""
+    parts: Any = ()
+    if isinstance(value, BaseModel):
+        if missing := tags.get(type(value), set()) - value.model_fields_set:
+            raise ValueError(f"the tag {min(missing)!r} of a union is missing")
+        parts = [getattr(value, name) for name in value.model_fields_set]
+    elif isinstance(value, dict):
+        parts = value.values()
+    elif isinstance(value, list | tuple | set | frozenset | deque):
+        parts = value
+    for part in parts:
+        _require_tags(tags, part)
+    return value
