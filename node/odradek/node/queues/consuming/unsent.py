@@ -63,7 +63,7 @@ class UnsentMessages:
             encoded = yield from encoder.read(room, needs_one=not runs)
             if encoded is None:
                 break
-            run = self._run_of(encoded, part, topic)
+            run = self._run_of(encoded, part)
             if encoded.pieces:
                 runs.append(self._hold(run, encoded, part, topic))
                 room -= _RUN_BYTES + len(topic.name) + run.size
@@ -75,11 +75,7 @@ class UnsentMessages:
             yield
         return runs
 
-    def _run_of(self, encoded: EncodedRun, part: AcquiredPart, topic: TopicImage) -> HeldRun:
-        epoch = part.lock_epoch
-        if epoch < 0:  # a leader of an early release does not name it
-            _, index = part.partition
-            epoch = topic.partitions[index].leader_epoch
+    def _run_of(self, encoded: EncodedRun, part: AcquiredPart) -> HeldRun:
         lock_s = self._lock_ms / 1000
         return HeldRun(
             first_id=self._holdings.held.next_id,
@@ -87,12 +83,12 @@ class UnsentMessages:
             partition=part.partition,
             first_offset=encoded.first_offset,
             delivery_count=encoded.delivery_count,
-            epoch=epoch,
+            epoch=part.lock_epoch,
             size=sum(map(len, encoded.pieces)),
             lock_s=lock_s,
             expires_s=self._answered_s + lock_s,
             renew_until_s=after(self._holdings.auto_renew_s),
-            known_epoch=epoch,
+            known_epoch=part.lock_epoch,
             known_s=self._answered_s,
             delivered_s=self._answered_s,
         )
