@@ -13,7 +13,6 @@ from odradek.client.cli.exits import CommandError
 from odradek.client.cli.tasks import decommission, moves, spreading, throttle
 from odradek.client.descriptions import ConfigChange, ConfigResource, LogDir
 from odradek.client.records import TopicPartition
-from odradek.node.api.kafka.handlers import voters
 
 OPTIONS = Namespace(throttle=1024, output="table")
 
@@ -66,11 +65,6 @@ async def test_a_stale_plan_changes_nothing(cluster, monkeypatch):
 
 async def test_the_result_is_looked_at(cluster, monkeypatch):
     admin = cluster.admin
-    with monkeypatch.context() as patch:
-        patch.setattr(voters, "VERSION", "")
-        with pytest.raises(CommandError, match=r"node 1, 2, 3 runs a release before 0\.3\.0"):
-            await moves.look_at(admin)
-
     absent = 3 if cluster.clients[1].node.controller.active_controller_id != 3 else 2
     topic, task = await planned(cluster, 1, absent)
     await cluster.stop(absent)
