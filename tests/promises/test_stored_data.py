@@ -36,6 +36,7 @@ from tests.support.security.logins import SCRAM
 from tests.support.security.sasl_client import Client
 from tests.support.waiting import wait_until
 
+from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.common.clock import wall_ms
 from odradek.common.slices import finish
 from odradek.node.cli import main
@@ -69,6 +70,14 @@ SCRAM_LOGINS = {
 }
 
 
+def permit_exchanges(broker):
+    """Take the upgrade step of data with ACLs and routes from release 0.4.0, whose exchanges route nothing before."""
+    with broker.admin() as admin:
+        admin.update_configs(
+            ConfigResource.cluster(), [ConfigChange("odradek.amqp.authorization", "exchange")]
+        )
+
+
 def restore(location, broker):
     """The samples get older, and some of their topics have a retention time."""
     return main(["backup", "restore", str(location), "--drop-expired", "-s", broker.grpc_servers])
@@ -94,6 +103,8 @@ def test_the_data_of_a_release_comes_back(release, form, tmp_path, monkeypatch):
         assert has_one_rule(broker.broker._server._node.image) != began_before_0_6
         if release != "release-0.3.0":
             sample_data.check_format_11(broker, has_deletions=form != "backup")
+            if release == "release-0.4.0":
+                permit_exchanges(broker)
             sample_data.check_format_14(broker)
             assert sample_data.migration_notes(broker) == ({} if form == "backup" else sample_data.NOTES)
         if release not in ("release-0.3.0", "release-0.4.0"):
@@ -140,6 +151,8 @@ def test_the_sample_data_of_a_format_opens_whole(number, tmp_path):
     with BrokerThread(settings=sample_data.SETTINGS, data=tmp_path, grpc=True) as broker:
         sample_data.check(broker)
         sample_data.check_format_11(broker)
+        if number in (14, 16):
+            permit_exchanges(broker)
         if number >= 14:
             sample_data.check_format_14(broker)
         if number >= 17:
