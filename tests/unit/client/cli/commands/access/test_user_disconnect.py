@@ -1,7 +1,7 @@
 """`odradek user disconnect`."""
 
 from odradek.client.cli import exits
-from odradek.node.api.kafka.handlers import voters
+from odradek.node.api.grpc.admin import disconnecting
 
 
 def test_it_says_what_the_nodes_confirmed(odradek):
@@ -10,7 +10,7 @@ def test_it_says_what_the_nodes_confirmed(odradek):
 
 
 def test_a_node_that_cannot_close_connections_is_named_and_fails_the_command(odradek, monkeypatch):
-    monkeypatch.setattr(voters, "VERSION", "0.4.0")
+    monkeypatch.setattr(disconnecting, "PATIENCE_S", 0)
     done = odradek("user", "disconnect", "alice")
     assert done.code == exits.PARTLY and "0 of 1 node" in done.out
-    assert "alice may still be connected to node 1: it runs a release before 0.5.0" in done.err
+    assert "alice may still be connected to node 1: it does not answer" in done.err
