@@ -323,9 +323,7 @@ class _Loader:
         snapshots = self._usable_snapshots(end)
         if self._is_tiered and not self._clean:
             yield from self._restore_snapshots(snapshots)
-        scanned = None if self._damages else self._producer_batches
-        if scanned is not None and snapshots and snapshots[-1] > scanned.start:
-            scanned = None  # a restored snapshot has these batches already
+        scanned = self._usable_scan(snapshots)
         producers, aborts = yield from load_producers(
             self._log_dir, self._path, self._segments, snapshots, start, scanned=scanned
         )
@@ -632,6 +630,13 @@ class _Loader:
                 snapshots[:] = sorted({*snapshots, base})
                 yield from self._sync(file)
                 yield from self._sync(self._path)
+
+    def _usable_scan(self, snapshots: list[int]) -> ProducerBatches | None:
+        """Return the scanned batches for the replay, unless there is damage, or a restored snapshot has them."""
+        scanned = self._producer_batches
+        if scanned is None or self._damages or (snapshots and snapshots[-1] > scanned.start):
+            return None
+        return scanned
 
     def _usable_snapshots(self, end: int) -> list[int]:
         snapshots = list(self._listing.snapshots)
