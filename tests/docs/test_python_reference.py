@@ -6,6 +6,7 @@ import inspect
 import sys
 
 import pytest
+from typing_extensions import is_protocol
 
 from odradek import client, testing
 from odradek.client import patterns
@@ -17,6 +18,7 @@ CLASSES = [
     if isinstance(one, type)
     and "__init__" in vars(one)
     and not issubclass(one, Exception)
+    and not is_protocol(one)
     and not hasattr(one, "__dataclass_fields__")  # the reference has a table of their fields
 ]
 
