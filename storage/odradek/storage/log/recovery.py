@@ -7,8 +7,8 @@ After a crash, every segment that reaches past the recovery point is checked fro
 on: headers, order of offsets, CRC. The first invalid batch ends the log: the file is truncated there, and later
 segments are removed. The log also ends at a closed segment that stops short of the next one: syncs are in order, so no
 later record was acknowledged. The indexes are rebuilt for the checked part, which is then synced and counts as flushed.
-A log that ends below its recovery point has `damage`. If its last segment stops short of that point, nothing is
-truncated, and the log continues at the recovery point.
+A segment whose check stops short of the recovery point has `damage`, and nothing is truncated. The log continues with
+the next segment, or after the last one at the recovery point.
 
 An epoch file that is missing, damaged or contradicts the batches is rebuilt from the headers of the segments in which
 an epoch begins, and a missing snapshot from those after the last good one. A snapshot has one batch per producer. Up to
@@ -424,17 +424,21 @@ class _Loader:
             if base_offset < self._recovery_point and not any(scan_checked(active, position)):
                 active.next_offset = base_offset
 
+    def _keep_damaged(self, damaged: Segment, end: int) -> None:
+        """Note the damage at which the check of a segment has stopped, and let the segment reach to `end`."""
+        log.error(
+            "%s: damaged at offset %d; the log continues at offset %d",
+            *(damaged.log_path, damaged.next_offset, end),
+        )
+        self._damages.append(damaged.next_offset)
+        damaged.next_offset = end
+
     def _continue_after(self, damaged: Segment) -> Steps[None]:
         """Keep a last segment that ends before the recovery point, and begin a new segment at that point.
 
         The log must not end earlier: a leader would make its followers truncate, and would use offsets again.
         """
-        log.error(
-            "%s: damaged at offset %d; the log continues at offset %d",
-            *(damaged.log_path, damaged.next_offset, self._recovery_point),
-        )
-        self._damages.append(damaged.next_offset)
-        damaged.next_offset = self._recovery_point
+        self._keep_damaged(damaged, self._recovery_point)
         yield from self._store_indexes(damaged)
         active = Segment.create(self._disk, self._path, self._recovery_point, self._now_ms)
         active.create_files()
@@ -446,18 +450,22 @@ class _Loader:
 
         Returns the position at which the check began, and the number of bytes cut off.
         """
+        limit = segment.next_offset
         position = segment.start_recovery(self._recovery_point)
         end = yield from self._scan(segment, position)
         if end == position and position:  # the index entry is wrong, or its batch is corrupt
             position = segment.start_recovery(0)
             end = yield from self._scan(segment, 0)
         cut = segment.size - end
-        if segment is self._segments[-1] and segment.next_offset < self._recovery_point:
-            if self._is_repairing:
-                self._log_dir.recovery_points[self._path.rpartition("/")[2]] = segment.next_offset
-            else:
+        is_last = segment is self._segments[-1]
+        if segment.next_offset < self._recovery_point and not self._is_repairing:
+            if is_last:
                 yield from self._continue_after(segment)
-                return position, 0
+            else:
+                self._keep_damaged(segment, limit)
+            return position, 0
+        if segment.next_offset < self._recovery_point and is_last:
+            self._log_dir.recovery_points[self._path.rpartition("/")[2]] = segment.next_offset
         if cut:
             log.warning(
                 "%s: removed the last %d bytes, from offset %d on: they hold no complete batch",

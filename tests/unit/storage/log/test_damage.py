@@ -172,6 +172,28 @@ def test_what_retention_deletes_is_no_loss_however_the_process_ends():
     assert call > 5
 
 
+@pytest.mark.parametrize("how", ["kill", "cut"])
+@pytest.mark.parametrize("lose", [_overwrite(16, bytes(300)), _shorten(16)])
+def test_damage_just_below_the_recovery_point_costs_no_later_segment(lose, how):
+    storage = Storage()
+    log = storage.open(SMALL)
+    for _ in range(END // 2):
+        append(log, 2, value=b"v" * 20)
+        storage.flush()
+        if log.log_end_offset == 24:
+            do_now(storage.dirs.schedule.save_recovery_points(storage.dirs.dirs[0]))
+    if how == "cut":
+        storage.memory.crash()
+    lose(storage.memory)
+    for _ in range(2):
+        storage.kill()
+        log = storage.open(SMALL)
+        assert (log.log_end_offset, log.damaged_offset) == (END, 20)
+        assert len(log.read(32, 100, END)) == _size()
+    assert repair(log)
+    assert (log.log_end_offset, log.damaged_offset) == (20, NONE)
+
+
 def test_a_damaged_end_is_mended_from_its_first_wrong_checksum_on():
     """After a clean end only the frames tell, and the batch before the first wrong one has lost its records."""
     log = _end(_filled(), "stop", _overwrite(48, bytes(300)))
