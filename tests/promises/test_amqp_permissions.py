@@ -87,6 +87,16 @@ def test_only_the_backups_of_a_guarded_cluster_are_guarded(odradek, tmp_path):
 
 
 @pytest.mark.ci
+def test_a_promoted_standby_is_guarded_like_a_restored_cluster(odradek, tmp_path):
+    unpack("release-0.4.0", tmp_path)
+    with BrokerThread(settings=SECURED, grpc=True) as standby:
+        odradek(standby.grpc_servers, f"standby follow {tmp_path}/backup --once")
+        assert CHANGE in odradek(standby.grpc_servers, f"standby promote {tmp_path}/backup --drop-expired")
+        odradek(standby.grpc_servers, GRANT)
+        assert is_guarded(standby, odradek)
+
+
+@pytest.mark.ci
 def test_a_restore_does_not_stop_the_exchanges_of_a_cluster_in_use(odradek, tmp_path):
     unpack("release-0.4.0", tmp_path)
     with BrokerThread(settings=SECURED, grpc=True) as broker:
@@ -111,6 +121,24 @@ def test_one_queue_of_a_later_backup_brings_no_guard(odradek, tmp_path):
             root.call(1, "Queue.Delete", queue="tasks")
         odradek(broker.grpc_servers, f"backup restore {tmp_path}/saved --topic amqp-shop.tasks")
         assert not is_guarded(broker, odradek)
+
+
+@pytest.mark.ci
+def test_one_queue_of_a_guarded_cluster_brings_the_guard_although_its_policy_comes_first(odradek, tmp_path):
+    with BrokerThread(settings=SECURED, grpc=True) as broker:
+        odradek(broker.grpc_servers, GRANT)
+        odradek(broker.grpc_servers, 'queue policy set dead .* {"dead-letter-exchange":"dead"} --vhost shop')
+        with amqp.channel_of(broker, **ROOT) as root:
+            amqp.exchange(root, "front", "fanout")
+            amqp.declare(root, "tasks")
+            amqp.bind(root, "front", "tasks")
+        odradek(broker.grpc_servers, "config set cluster odradek.amqp.authorization=queue")
+        odradek(broker.grpc_servers, f"backup create {tmp_path}/saved")
+    with BrokerThread(settings=SECURED, grpc=True) as broker:
+        odradek(broker.grpc_servers, GRANT)
+        said = odradek(broker.grpc_servers, f"backup restore {tmp_path}/saved --topic amqp-shop.tasks")
+        assert "exchanges route nothing" in said
+        assert is_guarded(broker, odradek)
 
 
 @pytest.mark.ci

@@ -200,8 +200,10 @@ class RestoredAmqp:
         """Call it when the topics exist, and before their restore ends. Raises OdradekError."""
         rows = [(name, one) for name in _KINDS for one in getattr(self.rows, name)]
         if rows and self._must_open:
-            setting = pb.ResourceSettings(resource_type=BROKER, values={_AUTHORIZATION: "exchange"})
-            await calls.send(pb.RestoreSettingsRequest(resources=[setting]))
+            await _set_missing_authorization(calls, "exchange")
+        elif self._needs_guard and self.rows.bindings and not self._stays_open:
+            # The node would take a restored policy with a dead-letter exchange for a route of the cluster's own.
+            await _set_missing_authorization(calls, "queue")
         for first in range(0, len(rows), _ROWS_AT_ONCE):
             request = pb.RestoreAmqpRequest()
             for name, one in rows[first : first + _ROWS_AT_ONCE]:
@@ -209,6 +211,11 @@ class RestoredAmqp:
             await calls.send(request)
         if self._settings.resources:
             await calls.send(self._settings)
+
+
+async def _set_missing_authorization(calls: Calls, value: str) -> None:
+    setting = pb.ResourceSettings(resource_type=BROKER, values={_AUTHORIZATION: value})
+    await calls.send(pb.RestoreSettingsRequest(resources=[setting]))
 
 
 def _effect_of(policy: pb.AmqpPolicySnapshot) -> tuple[str, str, int, str]:
