@@ -130,7 +130,7 @@ class ClientVhosts:
         await self._access.require_to_change("vhost.set", name)
 
     async def put(self, row: AmqpVhostRecord) -> None:
-        """Replace the metadata. To repeat what it is needs neither a permission nor a data format."""
+        """Replace the metadata. To repeat what it is needs no permission."""
         if row == vhost_row(self._ports.image(), row.name):
             return
         await self.check_permission(row.name)
