@@ -1,7 +1,8 @@
 """Brings a cluster that an earlier release has left at a low data level to `LOWEST_LEVEL`, at a node's start.
 
-A node gets no further until its metadata has that level. Its coordinator shards, its controller and its logs write
-nothing before, so all other code can assume the level, and a node that is refused here can go back to its release.
+A node gets no further until its metadata has that level. Its coordinator shards and its logs write nothing before, and
+its controller only registers and fences brokers, with records that every release reads. So all other code can assume
+the level, and a node that is refused here can go back to its release.
 
 The active controller raises the level, and the other nodes wait for it. A node that does not answer holds nobody up. If
 it returns with a release before 0.6.0, it stops at the level.
