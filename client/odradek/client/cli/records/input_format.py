@@ -32,8 +32,8 @@ _SIZED_BY: Final = {"K": "k", "S": "s", "R": "s"}
 _CHUNK_BYTES: Final = 256 * 1024
 _DIGITS: Final = re.compile(rb"\s*[+-]?[0-9]{1,20}\s*")
 _MARK: Final = text_files.MARK.encode()
-#: Characters that alternate with zero bytes. Lines may be binary, but these would be cut inside their characters.
-_WIDE_TEXT: Final = re.compile(rb"(?:[\t\n\r -~]\0){2}|(?:\0[\t\n\r -~]){2}|\0\0\xfe\xff")
+#: UTF-32, or UTF-16 without a mark. Lines may be binary, but these would be cut inside their characters.
+_WIDE_TEXT: Final = re.compile(rb"(?:[\t\n\r -~]\0){2}|(?:\0[\t\n\r -~]){2}|\xff\xfe\0\0|\0\0\xfe\xff")
 
 RECORD_BYTES_MAX: Final = 32 * 1024 * 1024
 """The largest record that the command sends, before compression. The topic's limit applies after it."""
@@ -300,17 +300,23 @@ class _Buffered:
     also matches \\r\\n, and byte-order marks before records are skipped."""
 
     def __init__(self, read: Read, lines: bool = True, *, is_json: bool = False) -> None:
-        self._read = Utf8Input(read).read if lines else read
+        self._read = read
         self._is_json = is_json
         self._lines = lines
         self._buffer = bytearray()
         self._position = 0
         self._ended = False
-        if lines and not self.at_end() and _WIDE_TEXT.match(self._buffer):
+        if not lines or not self._more():
+            return
+        if _WIDE_TEXT.match(self._buffer):
             raise ValueError(
                 "the input looks like UTF-32, or like UTF-16 without a byte-order mark: convert it to UTF-8, for"
                 " example with `iconv -f UTF-16LE -t UTF-8`"
             )
+        # A line end has a zero byte in UTF-16. Lines without one keep their bytes, even if these begin like its mark.
+        if b"\0" in self._buffer or b"\n" not in self._buffer:
+            self._read = Utf8Input(read, start=bytes(self._buffer)).read
+            self._buffer.clear()
 
     def at_end(self) -> bool:
         if self._lines and self._starts_with(_MARK):

@@ -16,14 +16,15 @@ class Utf8Input:
 
     Input in UTF-8 keeps all bytes after the mark, also invalid ones, because a record need not be text."""
 
-    def __init__(self, read: Callable[[int], bytes], encoding: str = "utf-8") -> None:
+    def __init__(self, read: Callable[[int], bytes], encoding: str = "utf-8", start: bytes = b"") -> None:
+        """`start` is what has been read of the input already."""
         codec = codecs.lookup(encoding)
         self._decoder = webencodings.IncrementalDecoder(
             webencodings.Encoding(codec.name, codec), "surrogateescape"
         )
         self._read = read
-        self._converted = io.BytesIO()
         self._has_ended = False
+        self._converted = io.BytesIO(self._convert(start))
 
     def read(self, count: int) -> bytes:
         """Return up to `count` bytes, and none only at the end. Raises EncodingError."""
@@ -35,10 +36,8 @@ class Utf8Input:
 
     def _convert(self, chunk: bytes) -> bytes:
         decoder = self._decoder
-        # The decoder waits for the three bytes of a mark, which would hold back a shorter first line.
-        is_first_line = decoder.encoding is None and chunk.isascii()
         try:
-            text: str = decoder.decode(chunk, final=self._has_ended or is_first_line)
+            text: str = decoder.decode(chunk, final=self._has_ended)
             keeps_bytes = not text or decoder.encoding.name == "utf-8"
             return text.encode(errors="surrogateescape" if keeps_bytes else "strict")
         except UnicodeError:

@@ -163,6 +163,17 @@ def test_lines_that_are_not_utf_8_keep_their_bytes(count):
     assert [record.value for record in lines_with_keys(_trickle(data, count), None)] == data.split(b"\n")
 
 
+@pytest.mark.parametrize("mark", [b"\xff\xfe", b"\xfe\xff"])
+def test_lines_that_only_begin_like_utf_16_keep_their_bytes(mark):
+    data = mark + b"odd\nlog\n"
+    assert [record.value for record in lines_with_keys(_trickle(data, 1000), None)] == data.splitlines()
+
+
+def test_utf_32_is_not_taken_for_utf_16():
+    with pytest.raises(ValueError, match="looks like UTF-32"):
+        list(lines_with_keys(_trickle("\ufeffüber\n".encode("utf-32-le"), 1000), None))
+
+
 def test_a_short_first_line_waits_for_no_further_input():
     chunks = [b"1\n"]
     assert next(lines_with_keys(lambda _: chunks.pop(), None)).value == b"1"
