@@ -71,6 +71,7 @@ def aliases(first, each, count):
         (b"bindings:\n  - routing_key: *.paid", "begins with \\* in quotes"),
         (b"queues: [{name: {{ name }}}]", "a key must be a text"),
         (b"users: [{password: !hunter }]", "column 20: tags are not supported: [^:]* quotes$"),
+        ("users: [{name: zoë, password: ! hunter}]".encode(), "column 31: tags are not supported"),
         (b"queues: [!!map a]", "tags are not supported"),
         (b"queues: &a [*a]", "recursive"),
         (b"queues: []\n---\nqueues: []", "expected a single document"),

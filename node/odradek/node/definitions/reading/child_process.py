@@ -88,11 +88,13 @@ def _load(pickles: bytes) -> slices.Steps[Document]:
 
 
 def _main() -> None:
-    with suppress(ImportError, ValueError, OSError):  # The system has no such limit, or it is lower already.
+    with suppress(ImportError):
         import resource
 
-        resource.setrlimit(resource.RLIMIT_DATA, (_MEMORY_BYTES_MAX, _MEMORY_BYTES_MAX))
-        resource.setrlimit(resource.RLIMIT_CPU, (_TIME_MAX_S, _TIME_MAX_S))  # The node may die meanwhile.
+        # The child limits its own time, because the node may die meanwhile.
+        for kind, most in (resource.RLIMIT_DATA, _MEMORY_BYTES_MAX), (resource.RLIMIT_CPU, _TIME_MAX_S):
+            with suppress(ValueError, OSError):  # The system refuses this limit, or it is lower already.
+                resource.setrlimit(kind, (most, most))
     gc.disable()  # It would search a large document again and again, and find nothing.
     out = sys.stdout.buffer
     try:

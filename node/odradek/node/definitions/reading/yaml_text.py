@@ -46,6 +46,7 @@ class _JsonTypesLoader(_BaseLoader):  # type: ignore[misc]
 
     def __init__(self, text: str, depth_max: int) -> None:
         super().__init__(text)
+        self.text = text
         self._depth_max = depth_max
         self._depth = 0
 
@@ -59,6 +60,8 @@ class _JsonTypesLoader(_BaseLoader):  # type: ignore[misc]
 
 
 def _plain(loader: _JsonTypesLoader, node: yaml.Node) -> Any:
+    if loader.text.startswith("!", node.start_mark.index):  # PyYAML drops the tag `!`, as of `password: ! a`
+        _refuse_tag(loader, node)
     text = loader.construct_scalar(node)
     if text in _WORDS:
         return _WORDS[text]
