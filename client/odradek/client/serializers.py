@@ -15,10 +15,13 @@ from typing import Any, Final, TypeAlias, TypeVar, overload
 from odradek.client.errors import DeserializationError
 from odradek.client.json_types.framing import without_schema_id
 from odradek.client.records import ConsumerRecord
+from odradek.common import text_files
 
 Convert: TypeAlias = Callable[[Any], Any]
 T = TypeVar("T")
 
+_MARK: Final = text_files.MARK.encode()
+"""The byte order mark, which .NET writes before JSON and pydantic refuses."""
 _PLAIN_DATA: Final = (dict, list, tuple, str, int, float)
 _PLAIN_ENCODER: Final = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
@@ -71,7 +74,8 @@ def json_as(kind: Any) -> Callable[[bytes], Any]:
 
 
 def _read_unframed(read: Callable[[bytes], Any], data: bytes) -> Any:
-    return read(without_schema_id(data))
+    text = without_schema_id(data)
+    return read(text[3:] if text[:3] == _MARK else text)
 
 
 def json_deserializer(data: bytes) -> Any:

@@ -7,26 +7,30 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from datetime import datetime
+from datetime import date, datetime
+from decimal import Decimal
 from enum import Enum
 from functools import lru_cache, partial
 from types import NoneType
 from typing import Any, Final, ForwardRef, get_args
+from uuid import UUID
 
 from pydantic import BaseModel, ValidationError
 from pydantic_core import to_json
 
 from odradek.client.json_types.hints import field_hints, parts_of
-from odradek.client.json_types.reading import reader_of
+from odradek.client.json_types.reading import quick_reader_of
 from odradek.client.json_types.unions import shape_of
 from odradek.client.json_types.writing import CACHED_CLASSES, field_names, plain, plain_key
 
 _SINGLE: Final = frozenset((str, int, float, bool, NoneType))
+_COMPARABLE: Final = _SINGLE | {Decimal, UUID, date, datetime}
+"""The common types whose `==` passes over nothing."""
 _SETS: Final = (set, frozenset)
 _COLLECTIONS: Final = (list, tuple, deque, *_SETS)
 _CHANGED: Final = "would be read back with another value"
 
-_reader_of: Final = lru_cache(CACHED_CLASSES)(reader_of)
+_reader_of: Final = lru_cache(CACHED_CLASSES)(quick_reader_of)
 
 
 def check(sent: Any, data: bytes) -> None:
@@ -102,7 +106,7 @@ class _Comparison:
             self._compare_objects(sent, back, at, is_untyped)
         elif isinstance(sent, _COLLECTIONS) and isinstance(back, _COLLECTIONS) and len(sent) == len(back):
             for index, (one, other) in enumerate(_pairs(sent, back)):
-                if type(one) not in _SINGLE or one != other:
+                if type(one) not in _COMPARABLE or one != other:
                     self.compare(one, other, f"{at}[{index}]", is_untyped)
         elif isinstance(sent, Mapping) and isinstance(back, Mapping) and len(sent) == len(back):
             self._compare_dicts(sent, back, at, is_untyped)
@@ -117,12 +121,12 @@ class _Comparison:
                 return check(sent, to_json(back))
             if _generic_of(kind) is not _generic_of(type(back)):
                 raise _refusal(f"{at} is a {kind.__name__}, and would be read as a {type(back).__name__}")
-        if (id(sent), id(back)) in self._seen:
+        if (pair := (id(sent), id(back))) in self._seen:
             return None
-        self._seen.add((id(sent), id(back)))
+        self._seen.add(pair)
         for name, has_untyped_part in _fields_of(back.__class__).items():
             one, other = getattr(sent, name, None), getattr(back, name, None)
-            if (type(one) not in _SINGLE or one != other) and not _is_raw_default(sent, name, other):
+            if (type(one) not in _COMPARABLE or one != other) and not _is_raw_default(sent, name, other):
                 self.compare(one, other, f"{at}.{name}", has_untyped_part)
         if hasattr(kind, "model_fields"):
             self.compare(sent.model_extra, back.model_extra, f"{at}.model_extra", is_untyped=True)
@@ -137,7 +141,7 @@ class _Comparison:
                 key_back = key
             elif not is_untyped or plain_key(key, at) != key_back:
                 self.compare(key, key_back, f"a key of {at}", is_untyped)
-            if type(one) not in _SINGLE or one != back[key_back]:
+            if type(one) not in _COMPARABLE or one != back[key_back]:
                 self.compare(one, back[key_back], f"{at}[...]", is_untyped)
 
 

@@ -8,26 +8,26 @@ from __future__ import annotations
 
 import dataclasses
 import inspect
-import sys
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from datetime import date, datetime
+from datetime import date, datetime, timedelta
 from decimal import Decimal
 from enum import Flag
 from functools import partial
 from types import GenericAlias, NoneType
 from typing import Annotated, Any, Final, Literal, NotRequired, Required, Union, get_args, get_origin
 
-from pydantic import AfterValidator, Field, GetPydanticSchema, Json, Tag
+from pydantic import AfterValidator, Field, GetPydanticSchema, Json, Tag, TypeAdapter
 from typing_extensions import TypedDict  # before Python 3.12, pydantic refuses that of `typing`
 
 from odradek.client.json_types import hints, unions
+from odradek.client.json_types.decimals import EXACT_DECIMAL
 from odradek.client.json_types.models import checked_model
-from odradek.client.json_types.writing import plain
+from odradek.client.json_types.subclasses import refusing_subclasses
+from odradek.client.json_types.writing import field_names, plain
 
-_FLOAT_DIGITS: Final = sys.float_info.dig
 _DATE: Final = r"\d{4}-\d\d-\d\d"
-_DECIMAL: Final = r"^[+-]?([0-9]+(\.[0-9]*)?|\.[0-9]+)([eE][+-]?[0-9]{1,8})?$"
+_DURATION_WITHOUT_MONTHS: Final = r"^[+-]?P[^M]*(T.*)?$"
 _union: Final[Any] = Union
 _json: Final[Any] = Json
 
@@ -35,11 +35,23 @@ _json: Final[Any] = Json
 class StandIns:
     """Builds the stand-ins for one type and its parts."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, refuses_subclasses: bool) -> None:
+        self._refuses_subclasses = refuses_subclasses
+        self.inner_classes: list[type] = []
+        """The dataclasses and models in whose place a message may have a subclass."""
         self._begun: list[Any] = []
         """The types met so far. A list, because a hint need not be hashable."""
         self._built: dict[int, Any] = {}
         """The stand-ins, by their type's index in `_begun`."""
+
+    @property
+    def has_decimals(self) -> bool:
+        return Decimal in self._begun
+
+    def of_message(self, hint: Any, name: str) -> Any:
+        """Return the stand-in of a whole message. A program may name a base class, to read only its fields."""
+        inner = hints.unwrapped(hint)
+        return self._of_object(inner, name) if unions.shape_of(inner) == "object" else self.of(hint, name)
 
     def of(self, hint: Any, at: str) -> Any:
         """Return the stand-in of the type of the field `at`. Raises TypeError."""
@@ -61,7 +73,7 @@ class StandIns:
             case "any":
                 return Any
             case "object":
-                return self._of_object(hint, at)
+                return self._of_inner_object(hint, at)
             case "array":
                 return self._of_array(hint, at)
             case "choice":
@@ -85,7 +97,7 @@ class StandIns:
 
     def _of_tagged(self, classes: list[Any], at: str) -> Any:
         tag = unions.tag_of(classes, at)
-        return Annotated[_union[*(self.of(one, at) for one in classes)], Field(discriminator=tag)]
+        return Annotated[_union[*(self._of_object(one, at) for one in classes)], Field(discriminator=tag)]
 
     def _of_array(self, hint: Any, at: str) -> Any:
         kind = hints.origin_of(hint)
@@ -96,6 +108,13 @@ class StandIns:
             return Annotated[tuples, AfterValidator(lambda values: kind(*values))]
         arguments = [one if one is ... else self.of(one, at) for one in get_args(hint)]
         return kind[*arguments] if arguments else hint
+
+    def _of_inner_object(self, hint: Any, at: str) -> Any:
+        stand_in = self._of_object(hint, at)
+        if get_origin(hint) or field_names(hint) is None:
+            return stand_in
+        self.inner_classes.append(hint)
+        return refusing_subclasses(hint, stand_in, at) if self._refuses_subclasses else stand_in
 
     def _of_object(self, hint: Any, at: str) -> Any:
         kind = hints.origin_of(hint)
@@ -211,25 +230,19 @@ def _of_single(hint: Any, at: str) -> Any:
     if hint is bytes or hasattr(hint, "get_secret_value"):
         raise TypeError(f"{at} is declared as {hints.name_of(hint)}, which only a pydantic model can carry")
     if hint is Decimal:
-        text = Annotated[str, Field(pattern=_DECIMAL), AfterValidator(Decimal), Tag("string")]
-        number = Annotated[int | float, AfterValidator(_exact_decimal), Tag("number")]
-        return Annotated[text | number, Field(union_mode="left_to_right")]
+        return EXACT_DECIMAL
     if isinstance(hint, type) and issubclass(hint, date):
         # pydantic would take "20260131" for seconds since 1970, and refuse an old offset such as +00:53:28. It also
         # does not recognise these classes once freezegun has replaced them.
         pattern = rf"^{_DATE}[Tt ]" if issubclass(hint, datetime) else rf"^{_DATE}$"
         return Annotated[str, Field(pattern=pattern), AfterValidator(partial(_from_iso, hint))]
+    if hint is timedelta:  # pydantic would take a month for 30 days
+        parse = TypeAdapter(timedelta).validate_strings
+        return Annotated[
+            str, Field(pattern=_DURATION_WITHOUT_MONTHS), AfterValidator(lambda text: parse(text))
+        ]
     return hint
 
 
 def _from_iso(kind: type[date], text: str) -> date:
     return kind.fromisoformat(text.partition("[")[0].upper())  # Java adds the zone's name in brackets
-
-
-def _exact_decimal(value: float) -> Decimal:
-    """pydantic parses a number with a fraction as a float, so a long one has lost digits by now."""
-    number = Decimal(str(value))
-    digits = max(len(number.as_tuple().digits), number.adjusted())
-    if type(value) is float and (digits > _FLOAT_DIGITS or not number.is_finite()):
-        raise ValueError(f"a decimal must be finite, and a string if it has more than {_FLOAT_DIGITS} digits")
-    return number

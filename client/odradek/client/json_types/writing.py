@@ -16,6 +16,7 @@ from enum import Enum
 from functools import lru_cache
 from types import NoneType
 from typing import Any, Final, TypeAlias
+from uuid import UUID
 
 from pydantic import BaseModel
 from pydantic_core import to_json, to_jsonable_python
@@ -40,6 +41,10 @@ def plain(value: Any, at: str = "value", check: Check | None = None) -> Any:
     """Return a value as dicts, lists and JSON's single values. An error names the path `at` of the part."""
     kind: Any = type(value)
     if kind in _PLAIN:
+        return value
+    if kind is UUID or (kind is Decimal and value.is_finite()):
+        return str(value)
+    if kind is float and math.isfinite(value):
         return value
     if (names := field_names(kind)) is not None:
         fields = _plain_object(value, names)

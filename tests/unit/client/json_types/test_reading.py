@@ -7,7 +7,7 @@ import pickle
 import subprocess
 import sys
 import threading
-from dataclasses import InitVar, dataclass, field
+from dataclasses import InitVar, dataclass, field, make_dataclass
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from typing import Any, Generic, Literal, NotRequired, TypedDict, TypeVar
@@ -59,6 +59,35 @@ def test_a_field_of_a_newer_sender_is_ignored():
     assert json_as(Row)(b'{"day": "2026-01-31", "cc": "bob"}') == {"day": MOMENT.date()}
 
 
+@pytest.mark.parametrize("is_model", [False, True])
+def test_the_fields_of_a_subclass_are_not_taken_for_unknown_ones(is_model):
+    def define(name, base, field):
+        if is_model:
+            return pydantic.create_model(name, __base__=base, **{field: (date, ...)})
+        return make_dataclass(name, [(field, date)], bases=(base or object,))
+
+    animal = define("Animal", None, "born")
+    read = json_as(make_dataclass("Home", [("pets", list[animal | None])]))
+    _dog = define("Dog", animal, "walked")
+    data = b'{"born":"2026-01-31","walked":"2026-02-01"}'
+    with pytest.raises(
+        ValueError, match=r"Home.pets has the fields of a Dog, which its type Animal would lose"
+    ):
+        read(b'{"pets":[%s]}' % data)
+    born = animal(born=date(2026, 1, 31))
+    assert read(b'{"pets":[%s]}' % data.replace(b"walked", b"new")).pets == [born]
+    assert json_as(animal)(data) == born
+
+
+def test_a_number_is_read_as_a_decimal_with_all_its_digits():
+    numbers = ["12.10", "1.000000000000000001", "12345678901234567890.10", "12345678901234567890", "1E-400"]
+    assert list(map(str, json_as(list[Decimal])(f"[{','.join(numbers)}]".encode()))) == numbers
+
+
+def test_a_byte_order_mark_is_skipped():
+    assert json_as(list[int])(b"\xef\xbb\xbf[1]") == [1]
+
+
 def test_a_subclass_gives_type_variables_their_types():
     assert json_as(Dated[Decimal])(b'{"event":"2026-01-31","extra":"1"}') == Dated(MOMENT.date(), Decimal(1))
 
@@ -94,8 +123,6 @@ def test_a_model_is_read_by_its_own_rules():
         (b'"2026-01-31T13:30:00.123456789+05:30"', MOMENT),  # Go
         (b'"2026-01-31T09:00:00.123456+01:00[Europe/Paris]"', MOMENT),  # Java
         (b'"-P1DT02H03M04.000005S"', -timedelta(1, 7384, 5)),  # Django
-        (b"12.10", Decimal("12.1")),
-        (b"12345678901234567890", Decimal(12345678901234567890)),
     ],
 )
 def test_what_other_languages_write_is_read(data, value):
@@ -106,9 +133,10 @@ def test_what_other_languages_write_is_read(data, value):
     ("kind", "data"),
     [
         *((Decimal, one) for one in (b'"NaN"', b"NaN", b"true", b'"1e9999999999999999999"')),
-        *((Decimal, one) for one in (b"12345678901234567890.10", b"0.12345678901234567890")),
+        (Decimal, b"1e9999999999999999999"),
+        (list[Decimal], b"[1.000000000000000001,1.000000000000000002]"),
         *((datetime, one) for one in (b'"2026-01-31"', b'"20260131"', b"1769846400")),
-        (timedelta, b"5"),
+        *((timedelta, one) for one in (b"5", b'"P1M"', b'"P1MT1H"')),
         (UUID, b'"7"'),
         (Access, b"4"),
         (dict[int, int], b'{"true":1}'),

@@ -115,6 +115,47 @@ def test_members_that_may_have_the_same_json_are_refused(kind):
         json_as(kind)
 
 
+class Both(pydantic.BaseModel):
+    type: Literal["both"]
+    parts: "list[Both | Either]"
+
+
+class Either(pydantic.BaseModel):
+    type: Literal["either"]
+    parts: "list[Both | Either]"
+
+
+class Branch(pydantic.BaseModel):
+    type: Literal["branch"] = "branch"
+    next: "Branch | PlacedModel"
+
+
+def test_a_model_whose_union_would_be_guessed_or_slow_needs_a_discriminator():
+    with pytest.raises(TypeError, match=r"Both.parts has a union that contains itself.*discriminator='type'"):
+        json_as(Both)
+    declared = Annotated[Placed | Refunded, pydantic.Field(discriminator="type")]
+    with pytest.raises(TypeError, match=r"Outer.other has a union in which the tag of Placed may be missing"):
+        json_as(model("Outer", one=(declared, ...), other=(Placed | Refunded, ...)))
+    for hint in declared, declared | None, TypeAliasType("Event", declared):
+        read = json_as(model("Outer", one=(hint, ...)))
+        assert read(b'{"one":{"order":7,"type":"placed"}}').one == Placed(7)
+        with pytest.raises(ValueError, match="tag"):
+            read(b'{"one":{"order":7}}')
+
+
+def test_a_model_with_one_recursive_member_needs_no_discriminator():
+    around = b'{"type":"branch","next":' * 60 + b"%s" + b"}" * 60
+    assert json_as(Branch)(around % b'{"order":7,"type":"p"}')
+    with pytest.raises(ValueError, match="order"):
+        json_as(Branch)(around % b'{"type":"p"}')
+
+
+def test_a_missing_tag_is_found_behind_a_dataclass_in_a_model():
+    inner = make_dataclass("Inner", [("one", PlacedModel | RefundedModel)])
+    with pytest.raises(ValueError, match="tag 'type' of a union is missing"):
+        json_as(model("Outer", inner=(inner, ...)))(b'{"inner":{"one":{"order":7}}}')
+
+
 def test_a_deep_tree_is_read_once_and_a_deeper_one_is_not_sent():
     tree = 1
     for _ in range(50):
