@@ -41,7 +41,8 @@ def earlier(monkeypatch):
 @pytest.mark.parametrize(
     "roles", [[BOTH] * 3, pytest.param([*["controller"] * 3, "broker", "broker"], marks=pytest.mark.ci)]
 )
-async def test_the_level_rises_after_a_full_stop_although_nodes_are_dead(earlier, roles):
+async def test_the_level_rises_after_a_full_stop_although_nodes_are_dead(earlier, monkeypatch, roles):
+    monkeypatch.setattr(data_level, "_POLL_WAIT_S", 0.2)
     async with Cluster(*roles, settings=SETTINGS) as cluster:
         earlier |= dict.fromkeys(cluster.roles, 22)
         await cluster.start(cluster.roles, {})
@@ -75,6 +76,18 @@ async def test_a_node_beside_an_earlier_release_is_refused_and_can_go_back(
             await cluster.launch(2, {})
         earlier[2] = highest
         await cluster.launch(2, {})
+        assert cluster.nodes[2].image.data_level == LOW_LEVEL
+
+
+async def test_a_controller_waits_for_the_polls_of_earlier_brokers_and_is_refused(earlier, monkeypatch):
+    monkeypatch.setattr(controller, "LOWEST_LEVEL", 0)
+    async with Cluster("controller", "broker", settings=SETTINGS) as cluster:
+        earlier |= dict.fromkeys(cluster.roles, 22)
+        await cluster.start(cluster.roles, {})
+        await cluster.stop(1)
+        del earlier[1]
+        with pytest.raises(ConfigError, match=r"a release before 0\.6\.0 runs on node 2"):
+            await cluster.launch(1, {})
         assert cluster.nodes[2].image.data_level == LOW_LEVEL
 
 

@@ -4,8 +4,8 @@ A node gets no further until its metadata has that level. Its coordinator shards
 its controller only registers and fences brokers, with records that every release reads. So all other code can assume
 the level, and a node that is refused here can go back to its release.
 
-The active controller raises the level, and the other nodes wait for it. A node that does not answer holds nobody up. If
-it returns with a release before 0.6.0, it stops at the level.
+The active controller raises the level, and the other nodes wait for it. A node that does not answer holds them up for a
+few seconds at most. If it returns with a release before 0.6.0, it stops at the level.
 """
 
 from __future__ import annotations
@@ -27,6 +27,8 @@ from odradek.node.requests.router import NoAnswerError, after
 
 _RETRY_S: Final = 0.05
 _PATIENCE_S: Final = 10
+_POLL_WAIT_S: Final = 5
+"""The time in which a running broker polls a controller that has just started, also if its last poll hangs."""
 _WITHOUT_LEVELS: Final = FeatureRange(0, 0)
 _ADVICE: Final = (
     "Start this node with release 0.6.0 again, run `odradek cluster features upgrade`, and then upgrade it. Or stop all"
@@ -39,6 +41,7 @@ log = logging.getLogger(__name__)
 async def reach_lowest_level(node: Node) -> None:
     """Return when the cluster has `LOWEST_LEVEL`. Raises ConfigError if a node of an earlier release prevents that."""
     warnings, warn_at = RateLimitedLog(log), after(_PATIENCE_S)
+    polled_by = after(_POLL_WAIT_S)
     while node.image.data_level < LOWEST_LEVEL:
         ranges = await _ask_other_nodes(node)
         await node.current()
@@ -47,7 +50,9 @@ async def reach_lowest_level(node: Node) -> None:
             return
         _refuse_older_nodes(ranges)
         _refuse_controller_of_0_6(node.controller.active_controller_id, ranges, level)
-        if node.controller.is_active:
+        # A node that is only a controller reaches a broker only through that broker's poll.
+        awaits_poll = not node.config.is_broker and node.image.brokers.keys() - ranges.keys()
+        if node.controller.is_active and (not awaits_poll or after(0) >= polled_by):
             with suppress(ControllerError):  # the next active controller raises it
                 await node.controller.raise_to_lowest_level()
                 log.info("%s is raised from %d to %d", DATA_VERSION, level, LOWEST_LEVEL)
