@@ -57,6 +57,7 @@ SPARE_RETRY_S: Final = 1.0
 OLDEST_RELEASE: Final = (0, 6, 0)
 _ATTEMPT_S: Final = SETUP_TIMEOUT_MS / 1000 + 5
 _GET_CLUSTER: Final = rpc_of(GetClusterRequest)
+_WHY_SILENT: Final = "Is the host name right? If the node is still starting, its log says what it waits for"
 
 _CLOSED_AT_ONCE: Final = re.compile(
     "failed to connect.*(closed|reset|broken pipe|handshake|verification|peer name|unwrap)", re.IGNORECASE
@@ -329,7 +330,7 @@ class NodeLink:
 
     def _on_silence(self, channel: _Channel) -> None:
         if self.error is None and channel.grpc.get_state() is not grpc.ChannelConnectivity.READY:
-            self._on_fault(self, f"no connection after {SILENCE_S:g} s. Is the host name right?")
+            self._on_fault(self, f"no connection after {SILENCE_S:g} s. {_WHY_SILENT}")
 
     def _on_connected(self, channel: _Channel, node: GetClusterResponse) -> None:
         if self.fault:

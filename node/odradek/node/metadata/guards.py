@@ -194,7 +194,10 @@ def deletion_as_group(image: MetadataImage, group_id: str) -> Refusal | None:
     """A deletion that is not meant for queues. A queue has no members while its workers are down, but is in use."""
     if not is_kept_queue(image.config(ResourceType.GROUP, group_id)):
         return None
-    message = f"'{group_id}' is a queue, which keeps its messages without workers: use `odradek queue delete`"
+    message = (
+        f"'{group_id}' is a queue, which keeps its messages without workers: use `odradek queue delete` or"
+        " `Admin.delete_queue`, of release 0.7.0 or later"
+    )
     return Refusal(ErrorCode.POLICY_VIOLATION, message)
 
 

@@ -191,4 +191,5 @@ async def test_a_connection_that_neither_opens_nor_fails_is_reported(monkeypatch
             with pytest.raises(OdradekError, match=address):
                 await connection.call(METADATA, pb.MetadataRequest(), timeout_ms=50)
             assert f"{address}: no connection after 0.2 s" in connection.explain() and address in caplog.text
+            assert "still starting" in caplog.text
             connecting.cancel()
