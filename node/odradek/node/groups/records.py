@@ -1,7 +1,5 @@
 """Defines the records of groups and committed offsets in a coordinator shard's log. `stored` applies them.
 
-Types 9 to 15 are written only from level 8 of `odradek.data.version` on.
-
 Source: Kafka's `GroupMetadataValue` and `OffsetCommitValue` for what must survive; the layout is ours.
 """
 
@@ -157,7 +155,7 @@ class MemberRecord(Message, key=10, versions="0", flexible="0+"):
     endpoint_host: str | None = string("0+", nullable="0+", default=None)
     endpoint_port: int = int32("0+")
     tags: list[MemberRecord.Tag] = array(Tag, "0+")
-    # In the share group of a queue with a single active consumer (`share/single_active`), from data format 19 on.
+    # In the share group of a queue with a single active consumer (`share/single_active`).
     activation: int = int8("0+", tag=0)
     priority: int = int64("0+", tag=1)
     active_term: int = int32("0+", tag=2)

@@ -82,7 +82,7 @@ class ShareProgress(Message, versions="0", flexible="0+"):
     waiting_offset: int = int64("0+", tag=1)
     """At the last count, no untaken record below it was a message of the group."""
     maybe_delivered_end: int = int64("0+", tag=8)
-    """All `maybe_delivered` records are below it. Release 0.4.0 knows only this field, and drops the other."""
+    """All `maybe_delivered` records are below it. Data of release 0.4.0 has only this field."""
     last_failure_ms: int = int64("0+", tag=9)
     """When a record was last rejected or used up its deliveries. Like the next two, it is wall ms, or 0 for never."""
     last_expiry_ms: int = int64("0+", tag=10)
@@ -98,7 +98,7 @@ class ShareProgress(Message, versions="0", flexible="0+"):
     purged_end: int = int64("0+", tag=30)
     """The last purge has ended at this offset. The deduplication ids of the records below it do not count."""
     discards: list[int] = array(int64, "0+", tag=40)
-    """How many messages were discarded, by `DiscardReason` (data format 23). Release 0.5.0 drops the counts."""
+    """How many messages were discarded, by `DiscardReason` (data format 23)."""
 
     @property
     def passed(self) -> int:
