@@ -8,8 +8,8 @@ from typing import Any
 
 from tests.sim.cluster import Patches
 
-from odradek.node.net.controller_requests import ControllerRequests
 from odradek.node.quorum import quorum as node_quorum
+from odradek.node.requests.router import Router
 from odradek.raft import group as raft_group
 from odradek.raft.core import election, following, quorum, raft, replication
 from odradek.raft.core.damage import RecoveredGroup
@@ -151,7 +151,10 @@ def vote_of_an_emptied_log_counts_as_any_other(patch: Patches) -> None:
 
 
 def requests_to_the_controller_go_to_its_listener_for_brokers(patch: Patches) -> None:
-    async def request(self: ControllerRequests, *arguments: Any) -> Any:
-        return await self._brokers.request(*arguments)
+    original = Router.__init__
 
-    patch.setattr(ControllerRequests, "request", request)
+    def construct(self: Router, *arguments: Any, **keywords: Any) -> None:
+        original(self, *arguments, **keywords)
+        self._controllers = self._brokers
+
+    patch.setattr(Router, "__init__", construct)
