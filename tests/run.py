@@ -18,6 +18,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
+from tests import harness
 from tests.support.places import ROOT
 
 INTERRUPTED, NO_TESTS = 2, 5
@@ -34,8 +35,10 @@ REAL_PROCESSES = [
 ]
 #: The longest tests first: the end of this part is then made of short ones.
 COMPUTING = ["tests/sim", "tests/fuzz", "tests/property", "tests/scenarios"]
-JEPSEN = ["tests/unit/jepsen", "tests/jepsen"]
-WHOLE_JEPSEN_RUN = "tests/jepsen/test_short_run.py::test_a_short_run_is_valid"
+JEPSEN = harness.TESTS
+#: These run the harness on real nodes, so a change of the node can break them too.
+JEPSEN_RUNS = "tests/jepsen/test_short_run.py"
+WHOLE_JEPSEN_RUN = f"{JEPSEN_RUNS}::test_a_short_run_is_valid"
 #: tests/unit/proto/test_transcoding.py runs in both modes by itself.
 WITH_TWINS = [
     "tests/unit/proto/kafka/test_records.py",
@@ -90,7 +93,7 @@ BESIDE = [*QUICK, *workers(), PATIENT]
 TWINS = {"ODRADEK_PURE_PYTHON": "1"}
 
 
-def thorough_lanes(chosen: list[str], of_jepsen: list[str], of_browser: list[str]) -> list[list[Part]]:
+def thorough_lanes(chosen: list[str], jepsen: list[str], of_browser: list[str]) -> list[list[Part]]:
     chosen = [*chosen, "--no-skips", PATIENT]
     # The promises run in another lane, so that all lanes end at about the same time and no core idles.
     remaining = [one for one in OTHER_PROCESSES if one != PROMISES]
@@ -98,7 +101,7 @@ def thorough_lanes(chosen: list[str], of_jepsen: list[str], of_browser: list[str
         [
             Part("three nodes", [*chosen, *CLUSTERS]),
             Part("promises", [*chosen, PROMISES]),
-            Part("jepsen", [*of_jepsen, *JEPSEN]),
+            Part("jepsen", jepsen),
         ],
         [Part("real processes", [*chosen, *remaining], first_slice=1)],
         [
@@ -124,8 +127,14 @@ LEVELS = {
         [Part("computing", [*BESIDE, *COMPUTING], first_slice=2 + 2 * WORKERS_MAX, niceness=3)],
     ],
     # The faults of jepsen-lite need root, which only the last level demands.
-    "test-ci": thorough_lanes(["-m", "ci"], of_jepsen=NOT_LONG, of_browser=NOT_LONG),
-    "test-all": thorough_lanes([], of_jepsen=["--no-skips", "--deselect", WHOLE_JEPSEN_RUN], of_browser=[]),
+    "test-ci": thorough_lanes(
+        ["-m", "ci"],
+        jepsen=[*NOT_LONG, *(JEPSEN if harness.has_changed() else [JEPSEN_RUNS])],
+        of_browser=NOT_LONG,
+    ),
+    "test-all": thorough_lanes(
+        [], jepsen=["--no-skips", "--deselect", WHOLE_JEPSEN_RUN, *JEPSEN], of_browser=[]
+    ),
 }
 #: These start clusters of their own, whose nodes have one process each.
 AMQP_CLUSTERS = [
@@ -178,6 +187,8 @@ def main(level: str, arguments: Sequence[str]) -> int:
     outcomes += run_lane(ALONE.get(level, []))
     if interrupts:
         return INTERRUPTED
+    if not arguments and any(outcome.name == "jepsen" and outcome.code == 0 for outcome in outcomes):
+        harness.record_pass()
     # The report of a part that ends early is far above by now, and CI services show the end of a log.
     for name, code, seconds, failures in outcomes:
         verdict = {0: "passed", NO_TESTS: "no tests"}.get(code, "FAILED")

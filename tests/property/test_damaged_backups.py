@@ -18,8 +18,7 @@ from odradek.client.filling.partition import LogEnd
 from odradek.proto.kafka.record_batch import parse_header
 
 SEEDS = [
-    range(15),
-    pytest.param(range(15, 300), marks=pytest.mark.ci),
+    pytest.param(range(300), marks=pytest.mark.ci),
     pytest.param(range(300, 5000), marks=pytest.mark.long),
 ]
 
@@ -150,7 +149,6 @@ async def continue_copy(random):
     check(log, *await continued(location, log, copied))
 
 
-@pytest.mark.ci
 @pytest.mark.parametrize("seeds", SEEDS)
 @pytest.mark.parametrize("scenario", [restore_damaged, continue_copy, continue_interrupted_copy])
 async def test_the_log_lacks_exactly_the_listed_records(scenario, seeds):

@@ -208,7 +208,7 @@ FORMATS = {
 
 
 @pytest.mark.parametrize(
-    "pairs", [20, pytest.param(500, marks=pytest.mark.ci), pytest.param(3000, marks=pytest.mark.long)]
+    "pairs", [20, pytest.param(150, marks=pytest.mark.ci), pytest.param(3000, marks=pytest.mark.long)]
 )
 @pytest.mark.parametrize("format_", FORMATS)
 def test_a_compatible_schema_reads_the_data(format_, pairs):

@@ -16,14 +16,14 @@ SHORT_TURN = turns.Turn(Version(ROOT), settings={}, scale=0.02, seed=1, speed=co
 LOADS = [load for scenario in tables.SCENARIOS for load in scenario.loads]
 
 
-@pytest.mark.ci
+@pytest.mark.long
 @pytest.mark.parametrize(
     "work",
     [
         pytest.param(partial(amqp_load.flow, queues=3, prefetch=1), id="amqp"),
         pytest.param(partial(amqp_load.drain, queues=3, prefetch=1), id="amqp-drain"),
         pytest.param(partial(sqs_load.flow, queues=3), id="sqs"),
-        coordinator_loads.commits,
+        pytest.param(coordinator_loads.commits, marks=pytest.mark.ci),
         coordinator_loads.transactions,
         coordinator_loads.acknowledgements,
     ],

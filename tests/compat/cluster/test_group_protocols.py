@@ -207,7 +207,16 @@ def test_a_member_keeps_the_groups_heartbeat_interval_also_while_it_waits(secure
     assert waiter.revoked == waiter.lost == waiter.errors == []
 
 
-@pytest.mark.parametrize("client", [pytest.param("java", marks=pytest.mark.ci), OTHER_CLIENTS[1]])
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("secured", "client"),
+    [
+        pytest.param(form, client, marks=pytest.mark.ci if (form, client) == ("three nodes", "java") else [])
+        for form in FORMS
+        for client in ("java", "franz-go")
+    ],
+    indirect=["secured"],
+)
 def test_members_keep_their_partitions_while_all_nodes_restart(secured, join, client):
     name = next(_names)
     create(secured, name)

@@ -22,9 +22,14 @@ def error_of(producer, topic):
     return errors[0] and errors[0].code()
 
 
-@pytest.mark.ci
 @pytest.mark.timeout(300)
-@pytest.mark.parametrize("form", FORMS)
+@pytest.mark.parametrize(
+    "form",
+    [
+        pytest.param(form, marks=pytest.mark.ci if form == "separate roles" else pytest.mark.long)
+        for form in FORMS
+    ],
+)
 def test_acls_outlive_kill_9_and_decide_for_producers_consumers_and_nodes(form, tmp_path):
     with FORMS[form](tmp_path) as cluster:
         secured = Secured(cluster)

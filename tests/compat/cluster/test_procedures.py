@@ -233,7 +233,6 @@ def test_three_nodes_grow_to_five_and_shrink_again(operator):
     group.close()
 
 
-@pytest.mark.ci
 def test_nodes_are_replaced(operator):
     operator.fill("bulk", 2, 3)
     factors = {"orders": 3, "bulk": 3}

@@ -33,8 +33,9 @@ def reject_each(stage, client, deliveries, pause_s=0.0):
     at_once(stage, client, lambda raw: [raw.reject(one) for one in deliveries], pause_s)
 
 
-@pytest.mark.ci
-@pytest.mark.parametrize("count", [450, pytest.param(20_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "count", [pytest.param(450, marks=pytest.mark.ci), pytest.param(20_000, marks=pytest.mark.long)]
+)
 def test_one_nack_of_many_messages(stage, count):
     client = StagedClient(stage)
     inbox = Inbox(stage, "dead")
@@ -80,12 +81,11 @@ def test_a_consumer_that_ends_at_the_delivery_limit(stage, end):
     assert inbox.wait_for(249) == numbers_of(held)
 
 
-@pytest.mark.ci
 @pytest.mark.parametrize(
     ("count", "size"),
     [
         pytest.param(450, 0, marks=pytest.mark.ci),
-        (12, 300_000),
+        pytest.param(12, 300_000, marks=pytest.mark.ci),
         pytest.param(5_000, 0, marks=pytest.mark.long),
         pytest.param(1_000, 20_000, marks=pytest.mark.long),
     ],
@@ -150,8 +150,9 @@ def test_retries_behind_a_delay_queue(stage):
     assert numbers_of(worker.deliveries) == 2 * list(range(250))
 
 
-@pytest.mark.ci
-@pytest.mark.parametrize("count", [120, pytest.param(20_000, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "count", [pytest.param(120, marks=pytest.mark.ci), pytest.param(20_000, marks=pytest.mark.long)]
+)
 def test_equal_delays_of_an_exchange(stage, count):
     client = StagedClient(stage)
     inbox = Inbox(stage, "work", prefetch=7)

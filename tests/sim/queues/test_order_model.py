@@ -98,14 +98,8 @@ class World:
         self.consumer = Consumer(self.queue)
 
 
-@pytest.mark.ci
 @pytest.mark.parametrize(
-    "seed",
-    [
-        0,
-        pytest.param(1, marks=pytest.mark.ci),
-        *(pytest.param(n, marks=pytest.mark.long) for n in range(2, 12)),
-    ],
+    "seed", [pytest.param(seed, marks=pytest.mark.ci if seed < 2 else pytest.mark.long) for seed in range(12)]
 )
 def test_a_fetch_follows_keys_priorities_and_tenants(stage, monkeypatch, seed):
     monkeypatch.setattr(look_ahead, "_TAKEN_AT_ONCE", 32)

@@ -27,7 +27,7 @@ from odradek.client.standby.state import StandbyError
 from odradek.common.slices import collect
 from odradek.node.gateway.admin import backup_snapshot
 
-CI_SEEDS = 4
+CI_SEEDS = 2
 FIRST_SEED, END_SEED = map(int, os.environ.get("STANDBY_SEEDS", "0-40").split("-"))
 COPY_SETTINGS = {"log.retention.check.interval.ms": 10**9}
 """Retention would delete from the two copies at different moments."""

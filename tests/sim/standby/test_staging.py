@@ -16,7 +16,6 @@ from odradek.client.standby.staging_log import StagingLog
 from odradek.proto.kafka.record_batch import TRANSACTIONAL
 from odradek.proto.standby import STAGING_TOPIC
 
-pytestmark = pytest.mark.ci
 BEFORE = {"again": [b"old"], "gone": [b"old"], "left": [b"old"], "right": [b"old"]}
 AFTER = {"again": [b"new"], "left": [b"both"], "right": [b"old", b"both"]}
 
@@ -54,7 +53,9 @@ def time_out(*_):
     raise TimeoutError
 
 
-@pytest.mark.parametrize("step", [9, pytest.param(1, marks=pytest.mark.long)])
+@pytest.mark.parametrize(
+    "step", [pytest.param(9, marks=pytest.mark.ci), pytest.param(1, marks=pytest.mark.long)]
+)
 def test_the_follower_is_killed_at_any_call(monkeypatch, step):
     promoted_ids = set()
     for number in count(1, step):
@@ -72,6 +73,7 @@ def test_the_follower_is_killed_at_any_call(monkeypatch, step):
     assert len(promoted_ids) == 2
 
 
+@pytest.mark.ci
 def test_a_location_that_vanishes_during_the_staging_leaves_the_earlier_backup(monkeypatch):
     with Sites(monkeypatch, 0, {}) as sites:
         follower, contents = between_backups(sites)
@@ -83,6 +85,7 @@ def test_a_location_that_vanishes_during_the_staging_leaves_the_earlier_backup(m
         assert promoted(sites) == (min(contents), BEFORE)
 
 
+@pytest.mark.ci
 def test_a_location_that_vanishes_before_a_large_refill_leaves_the_earlier_backup(monkeypatch):
     monkeypatch.setattr(staging, "STAGED_BYTES_MAX", 0)
     with Sites(monkeypatch, 0, {}) as sites:
@@ -95,6 +98,7 @@ def test_a_location_that_vanishes_before_a_large_refill_leaves_the_earlier_backu
         assert promoted(sites) == (min(contents), BEFORE)
 
 
+@pytest.mark.ci
 def test_a_location_that_keeps_failing_neither_costs_the_earlier_backup_nor_fills_the_disk(monkeypatch):
     monkeypatch.setattr(packing, "LARGE_BYTES", 1)
     monkeypatch.setattr(staging, "CHUNKS_AT_ONCE", 1)
@@ -118,6 +122,7 @@ def test_a_location_that_keeps_failing_neither_costs_the_earlier_backup_nor_fill
         assert promoted(sites) == (first_id, {"answers": [b"old"], "fails": [b"old"]})
 
 
+@pytest.mark.ci
 def test_the_staged_chunks_that_the_copies_lack_outlast_failed_attempts_at_the_next_backup(monkeypatch):
     monkeypatch.setattr(staging_log, "_RECORD_BYTES", 50)
     with Sites(monkeypatch, 0, {}) as sites:
@@ -135,6 +140,7 @@ def test_the_staged_chunks_that_the_copies_lack_outlast_failed_attempts_at_the_n
         assert promoted(sites) == (max(contents), AFTER)
 
 
+@pytest.mark.ci
 def test_a_new_leader_whose_high_watermark_lags_does_not_hide_the_staged_backup(monkeypatch):
     with Sites(monkeypatch, 0, {}) as sites:
         _, contents = between_backups(sites)
@@ -150,6 +156,7 @@ def test_a_new_leader_whose_high_watermark_lags_does_not_hide_the_staged_backup(
 
 @pytest.mark.parametrize("loser", ["older", "newer"])
 @pytest.mark.parametrize("longer", ["older", "newer"])
+@pytest.mark.ci
 def test_of_two_followers_that_stage_at_the_same_offsets_only_one_goes_on(monkeypatch, loser, longer):
     with Sites(monkeypatch, 0, {}) as sites:
         older, contents = between_backups(sites)
@@ -173,6 +180,7 @@ def test_of_two_followers_that_stage_at_the_same_offsets_only_one_goes_on(monkey
         assert promoted(sites) == expected
 
 
+@pytest.mark.ci
 def test_two_followers_do_not_interrupt_each_other_for_good_if_the_location_is_slow(monkeypatch):
     monkeypatch.setattr(packing, "LARGE_BYTES", 1)
     monkeypatch.setattr(staging_log, "_RECORD_BYTES", 50)

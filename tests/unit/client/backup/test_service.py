@@ -22,7 +22,7 @@ from odradek.proto.kafka.record_batch import iter_headers, iter_records
 
 @pytest.mark.parametrize(
     ("count", "retained"),
-    [pytest.param(2000, 20, marks=pytest.mark.ci), pytest.param(10_000, 300, marks=pytest.mark.long)],
+    [pytest.param(600, 20, marks=pytest.mark.ci), pytest.param(10_000, 300, marks=pytest.mark.long)],
 )
 @pytest.mark.timeout(600)
 def test_bytes_files_and_manifests_stay_level_and_each_kept_backup_is_whole(site, count, retained):

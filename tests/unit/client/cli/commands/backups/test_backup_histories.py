@@ -302,7 +302,7 @@ def change(site, rng):
 
 
 @pytest.mark.parametrize(
-    "seed", [pytest.param(seed, marks=pytest.mark.ci if seed < 3 else pytest.mark.long) for seed in range(60)]
+    "seed", [pytest.param(seed, marks=pytest.mark.ci if seed < 1 else pytest.mark.long) for seed in range(60)]
 )
 def test_each_backup_restores_what_the_cluster_had(site, monkeypatch, seed):
     rng, had = random.Random(seed), {}
