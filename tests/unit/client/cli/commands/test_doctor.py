@@ -29,7 +29,15 @@ def test_the_exit_code_is_that_of_the_worst(severities, code):
     assert exit_code([DoctorFinding(severity, "c", "s", "p", "a") for severity in severities]) == code
 
 
-def test_a_cluster_of_one_is_well(odradek, tmp_path):
+@pytest.fixture
+def own_node(odradek, monkeypatch):
+    """Points the command at a new node, because other tests leave dead letters on the shared one."""
+    with BrokerThread(grpc=True) as broker:
+        monkeypatch.setenv("ODRADEK_SERVER", broker.grpc_servers)
+        yield
+
+
+def test_a_cluster_of_one_is_well(odradek, own_node, tmp_path):
     odradek("topic", "create", "d-topic", "--if-not-exists")
     odradek("group", "seek", "d-group", "--to", "start", "-t", "d-topic")
     outcome = odradek("doctor", "--watch", "0", "-o", "json", "--data", str(tmp_path))
