@@ -18,7 +18,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-from tests import harness
+from tests.support import harness
 from tests.support.places import ROOT
 
 INTERRUPTED, NO_TESTS = 2, 5
@@ -102,12 +102,10 @@ def thorough_lanes(chosen: list[str], jepsen: list[str], of_browser: list[str]) 
             Part("three nodes", [*chosen, *CLUSTERS]),
             Part("promises", [*chosen, PROMISES]),
             Part("jepsen", jepsen),
+            Part("browser", [*of_browser, "--no-skips", "tests/browser"]),
         ],
         [Part("real processes", [*chosen, *remaining], first_slice=1)],
-        [
-            Part("in process", [*chosen, *ALL_OTHERS], first_slice=2),
-            Part("browser", [*of_browser, "--no-skips", "tests/browser"], first_slice=2),
-        ],
+        [Part("in process", [*chosen, *ALL_OTHERS], first_slice=2)],
         [
             Part("computing", [*chosen, *COMPUTING], first_slice=3, niceness=3),
             Part("pure Python", [*chosen, *WITH_TWINS], first_slice=3, environment=TWINS),

@@ -244,7 +244,7 @@ async def test_each_row_holds_on_a_broker(coordinator):
                 cluster.topic_id = await cluster.create("t", 3)
 
 
-@pytest.mark.ci
+@pytest.mark.long
 @pytest.mark.parametrize(("entrance", "leader", "coordinator"), [(3, 1, 1), (3, 1, 2), (1, 3, 2)])
 async def test_each_grpc_row_holds_where_other_nodes_own_the_topic_and_the_key(entrance, leader, coordinator):
     async with running(SECURED) as cluster:

@@ -62,17 +62,18 @@ FOR_READING = [
     "docs/use/guarantees.md",
 ]
 FOLLOWED = ["README.md", *(page for page in PAGES if page not in FOR_READING)]
-#: CI has the time for the first lesson of the course.
-LATER_LESSONS = [page for page in PAGES if re.match(r"docs/course/(0[2-9]|10)-", page)]
+#: CI has the time for the first lesson of the course, and other tests run the commands of the slowest pages.
+SLOW_PAGES = [
+    *(page for page in PAGES if re.match(r"docs/course/(0[2-9]|10)-", page)),
+    *(f"docs/operate/{name}.md" for name in ("cluster", "restore", "standby", "tiered-storage")),
+    "docs/secure/security.md",
+]
 
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(
     "page",
-    [
-        pytest.param(one, marks=pytest.mark.long if one in LATER_LESSONS else pytest.mark.ci)
-        for one in FOLLOWED
-    ],
+    [pytest.param(one, marks=pytest.mark.long if one in SLOW_PAGES else pytest.mark.ci) for one in FOLLOWED],
 )
 def test_the_reader_of_a_page_gets_going(page: str) -> None:
     command = [sys.executable, "-m", "tests.docs.follow", page]

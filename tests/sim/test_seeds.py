@@ -141,7 +141,7 @@ def test_one_seed_breaks_no_invariant() -> None:
 @pytest.mark.parametrize(
     ("seeds", "expected"),
     [
-        pytest.param(10, (*USUAL, *CONDITIONS), marks=pytest.mark.ci),
+        pytest.param(4, USUAL[:4], marks=pytest.mark.ci),
         pytest.param(
             30, (*USUAL, *CONDITIONS, *OPERATIONS, "fault kill", "fault isolate"), marks=pytest.mark.long
         ),

@@ -21,7 +21,6 @@ from tests.support.waiting import wait_until
 from odradek.client.cli import exits
 
 pytestmark = [
-    pytest.mark.ci,
     pytest.mark.timeout(240),
     pytest.mark.skipif(on_kafka(), reason="Apache Kafka has no gRPC listener"),
 ]
@@ -106,6 +105,7 @@ def odradek(tmp_path_factory: pytest.TempPathFactory) -> Iterator[CommandLine]:
         yield CommandLine(cluster.heal(), cluster.addresses())
 
 
+@pytest.mark.ci
 def test_a_topic_moves_to_another_node_and_back(odradek: CommandLine) -> None:
     code, said = odradek.run("topic", "create", "moves", "-a", "1,2", "-a", "2,1")
     assert (code, said) == (exits.OK, "moves: created (2 partitions, 2 replicas)\n")
@@ -127,6 +127,7 @@ def test_a_topic_moves_to_another_node_and_back(odradek: CommandLine) -> None:
     assert odradek.run("topic", "delete", "moves")[0] == exits.OK
 
 
+@pytest.mark.ci
 def test_a_move_to_fewer_replicas_says_so_and_asks(odradek: CommandLine) -> None:
     assert odradek.run("topic", "create", "thin", "-a", "1,2,3", "-c", "min.insync.replicas=2")[0] == exits.OK
     code, printed = at_terminal(odradek.servers, b"n\n", "cluster", "reassign", "thin/0:1,2")
@@ -138,6 +139,7 @@ def test_a_move_to_fewer_replicas_says_so_and_asks(odradek: CommandLine) -> None
     assert odradek.run("topic", "delete", "thin")[0] == exits.OK
 
 
+@pytest.mark.ci
 def test_a_node_that_stops_is_named(odradek: CommandLine) -> None:
     assert odradek.run("topic", "create", "held", "-a", "1")[0] == exits.OK
     wait_until(
@@ -160,6 +162,7 @@ def test_a_node_that_stops_is_named(odradek: CommandLine) -> None:
     assert odradek.run("topic", "delete", "held")[0] == exits.OK
 
 
+@pytest.mark.ci
 def test_the_doctor_sees_a_node_that_is_lost(odradek: CommandLine) -> None:
     code, said = odradek.run(
         "topic", "create", "lost", "-a", "1,2,3", "-a", "2,3,1", "-c", "min.insync.replicas=2"
@@ -192,6 +195,7 @@ def test_the_doctor_sees_a_node_that_is_lost(odradek: CommandLine) -> None:
     odradek.await_health(90)
 
 
+@pytest.mark.long
 def test_the_doctor_sees_a_group_whose_members_flap(odradek: CommandLine) -> None:
     assert odradek.run("topic", "create", "flap", "-p3", "-r3", "-c", "min.insync.replicas=2")[0] == exits.OK
     over = threading.Event()

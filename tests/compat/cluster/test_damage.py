@@ -15,14 +15,13 @@ from tests.support.waiting import wait_until
 from odradek.proto.kafka.record_batch import iter_headers
 from odradek.storage.directory.checkpoints import encode_partition_metadata
 
-pytestmark = pytest.mark.ci
-
 TOPIC = "orders"
 PAIRS = [(b"key", b"%3000d" % number) for number in range(300)]  # more than a Fetch copies
 
 
 @pytest.mark.timeout(180)
 @pytest.mark.parametrize("byte", [7, 100], ids=["base offset", "record"])
+@pytest.mark.ci
 def test_a_new_replica_catches_up_from_the_intact_one(tmp_path, byte):
     with Cluster(OdradekFromFile(), tmp_path, properties=OF_THREE) as cluster:
 
@@ -55,6 +54,7 @@ def test_a_new_replica_catches_up_from_the_intact_one(tmp_path, byte):
 
 
 @pytest.mark.timeout(180)
+@pytest.mark.ci
 def test_a_consumer_gets_a_changed_record_from_an_intact_replica_without_an_error(tmp_path):
     with Cluster(OdradekFromFile(), tmp_path, properties=OF_THREE) as cluster:
         cluster.start()
@@ -75,6 +75,7 @@ def test_a_consumer_gets_a_changed_record_from_an_intact_replica_without_an_erro
 
 
 @pytest.mark.timeout(180)
+@pytest.mark.ci
 def test_a_leader_with_a_corrupt_topic_id_waits_for_the_replica_that_has_the_records(tmp_path):
     with Cluster(OdradekFromFile(), tmp_path, properties=OF_THREE) as cluster:
         cluster.start()
@@ -94,6 +95,7 @@ def test_a_leader_with_a_corrupt_topic_id_waits_for_the_replica_that_has_the_rec
         assert [(key, value) for _, key, value in read_table(cluster, TOPIC)] == PAIRS
 
 
+@pytest.mark.long
 def test_a_disk_comes_back_with_an_older_topic_of_the_same_name(tmp_path):
     first, second, away = tmp_path / "first", tmp_path / "second", tmp_path / "away"
     with Cluster(OdradekFromFile(), tmp_path, 1, PROPERTIES | {"log.dirs": f"{first},{second}"}) as cluster:
@@ -118,6 +120,7 @@ def test_a_disk_comes_back_with_an_older_topic_of_the_same_name(tmp_path):
 
 
 @pytest.mark.timeout(180)
+@pytest.mark.long
 def test_each_node_has_lost_another_partition_of_a_topic(tmp_path):
     with Cluster(OdradekFromFile(), tmp_path, properties=OF_THREE) as cluster:
         cluster.start()
@@ -138,6 +141,7 @@ def test_each_node_has_lost_another_partition_of_a_topic(tmp_path):
     ("why", "is_unmounted"),
     [("an older topic's folder", False), ("an older topic's folder", True), ("a corrupt id", False)],
 )
+@pytest.mark.long
 def test_another_topic_id_beside_an_offline_directory_ends_the_leadership(tmp_path, why, is_unmounted):
     first, second = tmp_path / "first", tmp_path / "second"
     own = {1: {"log.dirs": f"{first},{second}"}}

@@ -18,7 +18,6 @@ from tests.support.processes.servers import ServerFailed
 from odradek.storage.directory.checkpoints import encode_partition_metadata
 
 pytestmark = [
-    pytest.mark.ci,
     pytest.mark.timeout(180),
     pytest.mark.skipif(on_kafka(), reason="Apache Kafka wants its disks formatted"),
 ]
@@ -53,6 +52,7 @@ def change_directory_id(cluster: Cluster, node: int) -> None:
 
 
 @pytest.mark.parametrize("harm", ["another disk", "another id"])
+@pytest.mark.long
 def test_two_nodes_that_were_hurt_one_after_the_other_lead_when_the_third_is_gone(
     nodes: Cluster, harm: str
 ) -> None:
@@ -79,6 +79,7 @@ def test_two_nodes_that_were_hurt_one_after_the_other_lead_when_the_third_is_gon
     assert_exactly_once_in_order(nodes, topic, load)
 
 
+@pytest.mark.ci
 def test_a_cluster_all_of_whose_directories_have_other_ids_has_everything(nodes: Cluster) -> None:
     topic = replicated_topic(nodes, PARTITIONS)
     load = Load(nodes, topic, per_s=2000, enable_idempotence=True, message_timeout_ms=120_000)
@@ -96,6 +97,7 @@ def test_a_cluster_all_of_whose_directories_have_other_ids_has_everything(nodes:
     assert_exactly_once_in_order(nodes, topic, load)
 
 
+@pytest.mark.ci
 def test_the_only_replica_is_not_begun_anew_while_its_disk_is_not_mounted(nodes: Cluster) -> None:
     nodes.create_topic("alone", 3, replication=1)
     data = data_of(nodes, 2)
@@ -114,6 +116,7 @@ def test_the_only_replica_is_not_begun_anew_while_its_disk_is_not_mounted(nodes:
 
 
 @pytest.mark.parametrize("before", ["it could not be listed", "the other disk got an older topic's folder"])
+@pytest.mark.ci
 def test_a_disk_that_is_not_mounted_is_missed(tmp_path: Path, before: str) -> None:
     first, second = tmp_path / "first", tmp_path / "second"
     properties = PROPERTIES | {"log.dirs": f"{first},{second}"}

@@ -98,7 +98,7 @@ async def read(bootstrap: str, topic: str, count: int, group_id: str | None = No
     return found
 
 
-@pytest.mark.ci
+@pytest.mark.long
 async def test_every_node_is_killed_once(cluster) -> None:
     bootstrap = cluster.addresses()
     cluster.create_topic("numbers", PARTITIONS, 3)

@@ -26,7 +26,7 @@ worker = WorkQueue(queue="health", handler=handle)
 """
 
 
-@pytest.mark.ci
+@pytest.mark.long
 def test_the_check_names_why_a_connected_worker_gets_no_messages(cluster, tmp_path):
     address = HealthAddress(HOST, free_port())
 

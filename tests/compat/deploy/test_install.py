@@ -98,7 +98,7 @@ def test_uvx_runs_the_command_from_a_git_url(tmp_path):
     assert run(*uvx, "odradek", "--version", cwd=tmp_path) == f"odradek {VERSION}\n"
 
 
-@pytest.mark.ci
+@pytest.mark.long
 @pytest.mark.parametrize("python", ["3.11", "3.12", "3.13", "3.14", "3.15"])
 def test_the_locked_versions_have_wheels_for(python):
     target = f"--python-version={python}", "--python-platform=x86_64-manylinux_2_28", "--only-binary=:all:"
