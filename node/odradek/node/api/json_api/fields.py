@@ -23,9 +23,11 @@ class JsonField(NamedTuple):
     """One field of a message. `kind` is its type as in a .proto file, or "enum" or "message".
 
     A map is a repeated message with the fields `key` and `value`. `type` is the descriptor of an enum or a message.
-    `format` is how its bytes are written, and `alternatives` is the same field as text and as JSON, if it has those."""
+    `format` is how its bytes are written, and `alternatives` is the same field as text and as JSON, if it has those.
+    An alternative has a `name` of its own, and the field's name as its `attribute`."""
 
     name: str
+    attribute: str
     json_name: str
     number: int
     kind: str
@@ -43,6 +45,7 @@ def fields_of(message: Any) -> tuple[JsonField, ...]:
     """Return the fields of the message with this descriptor."""
     fields = tuple(
         JsonField(
+            field.name,
             field.name,
             field.json_name,
             field.number,

@@ -23,8 +23,9 @@ from odradek.node.api.json_api.protocol import HttpRefusalError
 from odradek.node.api.json_api.to_json import fragments
 from odradek.node.node import Node
 
-BODY_BYTES_MAX: Final = 32 * 1024 * 1024
-"""JSON may be twice as large as the largest message of its method, up to this size."""
+BODY_BYTES_MAX: Final = 16 * 1024 * 1024
+"""JSON may be twice as large as the largest message of its method, up to this size. A body is parsed in one go, so
+this limits the event loop's pause."""
 _INSTEAD_OF_STREAM: Final = {
     "PublishStream": "RecordService/Publish",
     "Consume": "RecordService/ReadRecords",

@@ -10,7 +10,7 @@ from tests.support.in_process.step_lengths import counted
 
 from odradek.common.slices import finish
 from odradek.node.api.grpc.refusal import StatusError
-from odradek.node.api.json_api.from_json import is_json, to_protobuf
+from odradek.node.api.json_api.from_json import to_protobuf
 from odradek.node.api.json_api.to_json import fragments
 from odradek.v1.record_pb2 import Record
 from odradek.v1.record_service_pb2 import FoundRecord
@@ -63,8 +63,9 @@ def test_what_encoders_write_is_read():
         ('"valueText": "\udcff"', "not in UTF-8"),
         ('"valueJson": {"\udcff": 1}', "not in UTF-8"),
         ('"valueJson": ["\udcff"]', "not in UTF-8"),
-        ('"valueJson": [1,]', "valueJson: expected a JSON value"),
-        ('"valueJson": ' + "[" * 101, "more than 100 levels"),
+        ('"valueJson": [1,]', "trailing comma"),
+        ('"valueJson": ' + "[" * 101 + "]" * 101, "valueJson: the JSON has more than 100 levels"),
+        ('"valueJson": 0.' + "1" * 4001, "valueJson: the JSON has a number of more than 4000 digits"),
     ],
 )
 def test_bad_text_and_json_are_refused(members, words):
@@ -104,7 +105,7 @@ def test_damaged_json_is_judged_as_by_the_standard_library():
             is_valid = bool(json.loads(data))
         except ValueError:
             is_valid = False
-        assert finish(is_json(bytes(data))) == is_valid, data
+        assert ('{"valueJson":' in written(Record(value=bytes(data)), "json")) == is_valid, data
 
 
 def test_steps_are_short():

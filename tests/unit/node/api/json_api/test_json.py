@@ -2,6 +2,7 @@
 
 import json
 import random
+import tracemalloc
 from base64 import b64encode, encodebytes, urlsafe_b64encode
 
 import pytest
@@ -12,7 +13,7 @@ from tests.support.in_process.step_lengths import counted
 
 from odradek.common.slices import finish
 from odradek.node.api.grpc.refusal import StatusError
-from odradek.node.api.json_api import from_json, lists, to_json
+from odradek.node.api.json_api import from_json, outline, to_json
 from odradek.node.api.json_api.fields import fields_of
 from odradek.v1.group_service_pb2 import ListGroupLagsRequest
 from odradek.v1.log_service_pb2 import ListOffsetsRequest
@@ -65,61 +66,82 @@ def test_every_message_is_written_and_read_as_json_format_does(seed):
 
 
 @pytest.mark.parametrize(
-    ("kind", "start", "element", "limit"),
+    ("kind", "around", "element", "limit"),
     [
-        (PublishRequest, '{"records":[', "{}", 10_000),
+        (PublishRequest, '{"records":[%s]}', "{}", 10_000),
         (
             PublishRequest,
-            '{"records": [',
+            '{"records": [%s]}',
             ' {"valueJson": {"a": ["]\\",", {}]}, "headers": [{}, {}]}\n',
             10_000,
         ),
-        (PublishRequest, '{"records":[{"headers":[', '{"key":"a"}', 200_000),
-        (ListGroupLagsRequest, '{"group_ids":[', '"a"', 1_000),
-        (ListGroupLagsRequest, '{"groupIds":[', '"a"', 1_000),
-        (CreateTopicRequest, '{"assignments":[{"nodeIds":[', "1", 100_000),
-        (CreateTopicRequest, '{"configs":{', '"a":"b"', 100_000),
+        (PublishRequest, '{"records":[{"headers":[%s]}]}', '{"key":"a"}', 200_000),
+        (ListGroupLagsRequest, '{"group_ids":[%s]}', '"a"', 1_000),
+        (ListGroupLagsRequest, '{"groupIds":[%s]}', '"a"', 1_000),
+        (CreateTopicRequest, '{"assignments":[{"nodeIds":[%s]}]}', "1", 100_000),
+        (CreateTopicRequest, '{"configs":{%s}}', '"#":"b"', 100_000),
     ],
 )
-def test_a_list_beyond_its_limit_is_refused_before_it_is_converted(kind, start, element, limit):
-    text = start + ",".join([element] * (limit + 1))
+def test_a_list_beyond_its_limit_is_refused_before_it_is_converted(kind, around, element, limit):
+    text = around % ",".join(element.replace("#", str(index)) for index in range(limit + 1))
     with pytest.raises(StatusError, match=f"more than {limit} elements"):
         for step, _ in enumerate(from_json.to_protobuf(kind.DESCRIPTOR, text.encode())):
-            assert step < 500 + limit // 50
+            assert step < 50
+
+
+def test_a_list_far_beyond_its_limit_is_refused_before_it_is_parsed():
+    body = b'{"records":[' + b"{}," * 1_000_000 + b"{}]}"
+    tracemalloc.start()
+    try:
+        with pytest.raises(StatusError, match="more than 10000 elements"):
+            parsed(body)
+        assert tracemalloc.get_traced_memory()[1] < 2 * len(body)
+    finally:
+        tracemalloc.stop()
 
 
 @pytest.mark.parametrize(
-    "element", ["{}", '{"valueJson":' + "[" * 20 + "]" * 20 + "}"], ids=["counted", "too deep"]
+    "element", ["{}", '{"valueJson":[' + "[0]," * 200 + "0]}"], ids=["parsed", "counted"]
 )
-@pytest.mark.parametrize("limit", [3, 8, 108, 150])
+@pytest.mark.parametrize("limit", [1, 3, 150])
 def test_a_list_may_reach_its_limit(monkeypatch, element, limit):
-    monkeypatch.setitem(lists.OWN_LIMITS, "odradek.v1.PublishRequest.records", limit)
+    monkeypatch.setitem(from_json.OWN_LIMITS, "odradek.v1.PublishRequest.records", limit)
+    monkeypatch.setattr(from_json, "ELEMENTS_IN_ALL_MAX", 160)
     full = '{"records":[' + ",".join([element] * limit)
     assert len(parsed(full + '],"topic":"t","sequence":1}').records) == limit
     with pytest.raises(StatusError, match=f"more than {limit} elements"):
         parsed(full + ",{}]}")
 
 
+def test_the_lists_of_a_request_have_a_limit_together(monkeypatch):
+    monkeypatch.setattr(from_json, "ELEMENTS_IN_ALL_MAX", 100)
+    records = [{"headers": [{}] * 9}] * 10
+    assert len(parsed(json.dumps({"records": records})).records) == 10
+    with pytest.raises(StatusError, match=r"records\[9\].headers: .* more than 100 elements in all"):
+        parsed(json.dumps({"records": [*records, {}]}))
+
+
 def test_a_long_value_is_checked_in_bulk():
     text = json.dumps([{"a": [1.5, None], "b": {"c": 'ä"'}}] * 10_000).encode()
-    assert finish(from_json.is_json(text)) and len(list(from_json.is_json(text))) < 100
+    assert finish(to_json.is_json(text)) and len(list(to_json.is_json(text))) < 100
 
 
-def test_the_check_in_bulk_agrees_with_that_of_single_members(monkeypatch):
-    chance = random.Random(0)
-    valid = (
-        r'[1, {"a" :[true,-0.5e3, "ä\n\ud83d\ude00"],"b":{ }, "c":{"d":[[ ],[0]]}},null ,"",[10],2]'.encode()
-    )
-    texts = [b"[" * depth + b"[[[]]],1" + b"]" * depth for depth in (97, 98)]
-    for _ in range(2000):
-        at = chance.randrange(len(valid))
-        added = bytes(chance.choices(b' ,:"[]{}01e\\\n\xff', k=chance.randrange(2)))
-        texts.append(valid[:at] + added + valid[at + chance.randrange(3) :])
-    texts = [text[:-1] + b" " * 200 + text[-1:] for text in texts]
-    singly = [finish(from_json.is_json(text)) for text in texts]
-    monkeypatch.setattr(from_json, "_RUN_BYTES", 200)
-    assert [finish(from_json.is_json(text)) for text in texts] == singly
-    assert 200 < sum(singly) < 1800
+@pytest.mark.parametrize("piece_bytes", [1, 2, 3, 7, 1000])
+def test_an_outline_ignores_strings_wherever_a_piece_ends(monkeypatch, piece_bytes):
+    for name, limit in ("PIECE_BYTES", piece_bytes), ("DEPTH_MAX", 3), ("DIGITS_MAX", 5):
+        monkeypatch.setattr(outline, name, limit)
+    chance = random.Random(piece_bytes)
+    for _ in range(20):
+        words = ["".join(chance.choices('\\\\""[{,\n1', k=chance.randrange(9))) + "1234567" for _ in range(3)]
+        words = [word[:: chance.choice((1, -1))] for word in words]
+        for last, excess in (
+            ([[12345, 12345]], ""),
+            ([[[]]], "more than 3 levels"),
+            (123456, "a number of more than 5 digits"),
+        ):
+            text = json.dumps([words[0], {words[1]: words[2], "a": 1}, last]).encode()
+            assert finish(outline.excess_of(text)) == excess
+            assert finish(outline.has_more_than(2, text)) and not finish(outline.has_more_than(3, text))
 
 
 def test_no_message_contains_itself_so_the_descriptors_limit_the_nesting():
@@ -147,7 +169,7 @@ def test_long_values_are_the_same_in_pieces(size):
         '{"records":[' + '{"key":"YQ=="},' * 500 + "{}]}",
         '{"topic":"' + "\\n" * 50_000 + '"}',
         '{"topic":"' + "a\\n" * 2000 + '"}',
-        "{" + '"topic":null,' * 500 + '"topic":null}',
+        '{"records":[' + ('{"headers":[' + "{}," * 500 + "{}]},") * 3 + "{}]}",
     ],
     ids=range(4),
 )
@@ -181,7 +203,10 @@ def test_other_ways_to_write_a_request(text, fields):
         ('{"records": [{"value": "hello"}]}', "records[0].value: this is not base64"),
         ('{"records": [{"value": "a b c"}]}', "not base64"),
         ('{"records": [{"value": "YQ==YQ=="}]}', "not base64"),
-        ('{"records": [{"value": {"a": 1}}]}', "expected a string in base64 at byte 23"),
+        ('{"records": [{"value": {"a": 1}}]}', "expected a string in base64, found '{"),
+        ('{"records": [{"keyText": "a", "keyText": "b"}]}', "records[0]: keyText is given already"),
+        ('{"records": [{"valueJson": NaN}]}', "invalid character (byte 27)"),
+        (b'{"records": [{"\xff": 1}]}', "UTF-8"),
         ('{"records": {}}', "records: expected a list"),
         ('{"records": [null]}', "records[0]: expected an object"),
         ('{"topic": 5}', "topic: expected a string"),
@@ -194,20 +219,20 @@ def test_other_ways_to_write_a_request(text, fields):
         ('{"sequence": true}', "a whole number"),
         ('{"sequence": "\u0661"}', "a whole number"),
         ('{"records": [{"partition": 2147483648}]}', "a whole number of 32 bits"),
-        ('{"topic": "\\ud800"}', "a whole character"),
-        ('{"topic": "\\udc00\\ud800"}', "a whole character"),
-        ('{"topic": "a\nb"}', "a line break"),
+        ('{"topic": "\\ud800"}', "not JSON"),
+        ('{"topic": "\\udc00\\ud800"}', "surrogate pair"),
+        ('{"topic": "a\nb"}', """invalid character (byte 12), near '{"topic": "a\\nb"""),
         (b'{"topic": "\xed\xa0\x80"}', "not in UTF-8"),
         ('{"topic": "t"}'.encode("utf-16"), "UTF-16"),
-        ("{'topic': 't'}", "in double quotes"),
-        ('{"topic": "t",}', "the name of a field"),
-        ('{"topic": "t"', "found the end"),
+        ("{'topic': 't'}", "keys must be strings"),
+        ('{"topic": "t",}', "trailing comma"),
+        ('{"topic": "t"', "truncated"),
         ('{"topic": nullx}', "expected ',' or '}'"),
-        ("{} {}", "the end of the request"),
-        pytest.param("[" * 1_000_000, "expected an object at byte 0", id="deep"),
-        pytest.param('{"records":' + "[" * 1_000_000, "records[0]: expected an object", id="deep list"),
-        pytest.param('{"sequence":' + "1" * 100_000, "a whole number", id="long number"),
-        pytest.param('{"' + "a" * 100_000 + '":1}', "neither a name nor a number", id="long name"),
+        ("{} {}", "trailing characters"),
+        pytest.param("[" * 1_000_000, "expected an object, found '[[[", id="deep"),
+        pytest.param('{"records":' + "[" * 1_000_000, "more than 100 levels", id="deep list"),
+        pytest.param('{"sequence":' + "1" * 100_000 + "}", "a whole number", id="long number"),
+        pytest.param('{"' + "a" * 100_000 + '":1}', "unknown field 'aaa", id="long name"),
     ],
 )
 def test_a_bad_request_is_refused_with_its_place_and_cause(text, words):
@@ -219,7 +244,7 @@ def test_a_bad_request_is_refused_with_its_place_and_cause(text, words):
 def test_one_field_of_a_oneof_and_numbers_in_a_map():
     with pytest.raises(StatusError, match=r"position\.edge: offset is given already"):
         parsed('{"partitions": [{"position": {"offset": 1, "edge": 1}}]}', ListOffsetsRequest)
-    for number in "1e999", "NaN", '"1_0"':
+    for number in "1e999", '"nan"', '"1_0"':
         with pytest.raises(StatusError, match=r'values\["a"\]: expected a number'):
             parsed(f'{{"values": {{"a": {number}}}}}', UpdateQuotasRequest)
     unknown = parsed('{"values": {"a": "NaN"}}', UpdateQuotasRequest)
