@@ -160,7 +160,7 @@ def _choice(group: argparse._MutuallyExclusiveGroup) -> str:
 
 
 def pages() -> dict[Path, str]:
-    root = node._parser()
+    root = node._parser().filled()
     parts = [
         title("Command reference", "the argument parsers") + _INTRODUCTION,
         _overview("odradek", root),

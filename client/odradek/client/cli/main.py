@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable
+from functools import partial
 from typing import Final
 
+from odradek.client.cli.overview import RootParser
 from odradek.client.cli.parsing import CommandParser, as_sentence
 
 #: Each command's module in `commands`, which has the command's name and adds its arguments, and its help line.
@@ -37,14 +39,13 @@ COMMANDS: Final = (
 )
 
 
-def mount(subparsers: argparse._SubParsersAction[CommandParser], root: CommandParser) -> None:
-    """Add every command to the parser of `odradek`, each to be filled when it is used."""
+def mount(subparsers: argparse._SubParsersAction[CommandParser], root: RootParser) -> None:
+    """Offer every command in the parser of `odradek`. Each is added and filled when it is used."""
+    root.set_defaults(root=root)
     for module, help_text in COMMANDS:
         name = module.rpartition(".")[2]
-        parser = subparsers.add_parser(
-            name, help=help_text, description=as_sentence(help_text), fill=filler(module)
-        )
-        parser.set_defaults(root=root)
+        add = partial(subparsers.add_parser, description=as_sentence(help_text), fill=filler(module))
+        root.offer(name, help_text, add)
 
 
 def filler(module: str) -> Callable[[CommandParser], None]:

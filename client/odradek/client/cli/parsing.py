@@ -28,13 +28,19 @@ class _HelpFormatter(argparse.RawDescriptionHelpFormatter):
         super().__init__(prog, max_help_position=34)
 
 
+def _checking_formatter(prog: str) -> argparse.HelpFormatter:
+    """Build the formatter with which argparse checks each new argument. One without a width imports `shutil`, and
+    asks the terminal."""
+    return argparse.HelpFormatter(prog, width=80)
+
+
 class CommandParser(argparse.ArgumentParser):
     """An argument parser that adds its arguments only when it is first used, and prints errors as one line."""
 
     def __init__(
         self, *args: Any, fill: Callable[[CommandParser], None] | None = None, **kwargs: Any
     ) -> None:
-        kwargs.setdefault("formatter_class", _HelpFormatter)
+        kwargs.setdefault("formatter_class", _checking_formatter)
         kwargs.setdefault("allow_abbrev", False)
         super().__init__(*args, **kwargs)
         # argparse takes `-T -1h` for two options unless -1h looks like a negative number.
@@ -48,11 +54,16 @@ class CommandParser(argparse.ArgumentParser):
             fill(self)
         return self
 
-    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+    def _prepare(self, words: list[str]) -> None:
+        """Add the arguments that are needed to parse these words."""
         self.filled()
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        args = sys.argv[1:] if args is None else list(args)
+        self._prepare(args)
         _add_server_spellings(self)
         if self._subparsers is not None:
-            args = self._command_first(sys.argv[1:] if args is None else list(args))
+            args = self._command_first(args)
         parsed, unknown = super().parse_known_args(args, namespace)
         if unknown and self._subparsers is None:
             unknown = self._scattered(parsed, unknown)
@@ -63,6 +74,8 @@ class CommandParser(argparse.ArgumentParser):
 
     def _command_first(self, words: list[str]) -> list[str]:
         """Move the options that choose the cluster from before a command or verb to behind it, where it has them."""
+        if words and not words[0].startswith("-"):
+            return words
         # If the command also runs without a verb, all its options move: the verb's defaults would replace them.
         runs_alone = "--server" in self._option_string_actions
         known = self._option_string_actions if runs_alone else cluster_options()
@@ -91,6 +104,10 @@ class CommandParser(argparse.ArgumentParser):
             self.error(str(error))
         setattr(parsed, several[-1].dest, [*(getattr(parsed, several[-1].dest) or []), *values])
         return []
+
+    def format_help(self) -> str:
+        self.formatter_class = _HelpFormatter
+        return super().format_help()
 
     def print_help(self, file: Any = None) -> None:
         try:
@@ -194,7 +211,7 @@ def _add_server_spellings(parser: argparse.ArgumentParser) -> None:
 @cache
 def cluster_options() -> Mapping[str, argparse.Action]:
     """Return the options that choose the cluster and the login, by each of their spellings."""
-    parser = argparse.ArgumentParser(add_help=False)
+    parser = argparse.ArgumentParser(add_help=False, formatter_class=_checking_formatter)
     add_cluster_options(parser)
     _add_server_spellings(parser)
     return parser._option_string_actions

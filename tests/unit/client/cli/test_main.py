@@ -56,7 +56,9 @@ def test_the_help_begins_with_the_first_sentence_of_the_readme(alone):
 def test_the_help_lists_each_command_once_under_a_heading(alone):
     text = alone("--help").out
     listed = re.findall(r"^  ([a-z][a-z-]+)  +\S", text, re.MULTILINE)
-    assert sorted(listed) == sorted(cli._parser().commands.choices), "see GROUPS in client/cli/overview"
+    parser = cli._parser()
+    parser.filled()
+    assert sorted(listed) == sorted(parser.commands.choices), "see GROUPS in client/cli/overview"
     assert "\n\nqueues:\n  queue  " in text
 
 
