@@ -43,15 +43,15 @@ class _Pems(NamedTuple):
     chain: bytes | None
 
 
-@dataclass(slots=True, repr=False)
 class _TlsFiles:
     """The last valid contents of the TLS files. `plain_key` is for gRPC, which cannot decrypt a key."""
 
-    pems: _Pems
-    plain_key: bytes | None
-    context: ssl.SSLContext
-    complaint: str = ""
-    """What was last logged about newer contents."""
+    def __init__(self, pems: _Pems, plain_key: bytes | None, context: ssl.SSLContext) -> None:
+        self.pems = pems
+        self.plain_key = plain_key
+        self.context = context
+        self.complaint = ""
+        """What was last logged about newer contents."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,6 +1,11 @@
 """Writes and reads `host:port`. An IPv6 host has brackets in an address, and none by itself."""
 
-from ipaddress import ip_address
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ipaddress import IPv4Address, IPv6Address
 
 
 def format_address(host: str, port: int) -> str:
@@ -18,7 +23,7 @@ def split_address(address: str) -> tuple[str, int]:
 def canonical_host(host: str) -> str:
     """Returns the short form of an IP address, such as ::1 for Java's 0:0:0:0:0:0:0:1, and a name as it is."""
     try:
-        return str(ip_address(host.strip("[]")))
+        return str(_ip_of(host.strip("[]")))
     except ValueError:
         return host
 
@@ -26,7 +31,7 @@ def canonical_host(host: str) -> str:
 def is_loopback(host: str) -> bool:
     """Whether only this machine can reach a listener at `host`."""
     try:
-        return ip_address(host).is_loopback
+        return _ip_of(host).is_loopback
     except ValueError:
         return host.lower() == "localhost"
 
@@ -34,6 +39,13 @@ def is_loopback(host: str) -> bool:
 def is_wildcard(host: str) -> bool:
     """Whether a listener at `host` has every address of the machine, so that nobody can dial it by that host."""
     try:
-        return ip_address(host).is_unspecified
+        return _ip_of(host).is_unspecified
     except ValueError:
         return not host
+
+
+def _ip_of(host: str) -> IPv4Address | IPv6Address:
+    """Parse an IP address. Raises ValueError for a name."""
+    from ipaddress import ip_address  # most commands only split addresses
+
+    return ip_address(host)

@@ -13,8 +13,6 @@ import os
 import re
 from typing import BinaryIO, Final
 
-import webencodings
-
 MARK: Final = "\ufeff"
 FILE_BYTES_MAX: Final = 16 * 1024 * 1024
 _ESCAPE: Final = "odradek.escape"
@@ -40,6 +38,8 @@ def read_stream(file: BinaryIO, name: str) -> str:
 
 def decode(data: bytes) -> str:
     """The text of a file's content, without its byte-order mark."""
+    import webencodings  # most commands read no file
+
     text: str = webencodings.decode(data, "utf-8", _ESCAPE)[0]
     return text
 

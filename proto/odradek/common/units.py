@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
-from fractions import Fraction
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from fractions import Fraction
 
 _SPELLINGS: Final = {
     1: "ms msec millis millisecond milliseconds",
@@ -15,7 +17,7 @@ _SPELLINGS: Final = {
     604_800_000: "w week weeks",
 }
 DURATION_UNITS_MS: Final = {word: unit_ms for unit_ms, words in _SPELLINGS.items() for word in words.split()}
-_SIZE: Final = re.compile(r"(\d+(?:\.\d+)?)\s*([a-z]*)", re.IGNORECASE)
+_SIZE: Final = r"(?i)(\d+(?:\.\d+)?)\s*([a-z]*)"
 _SIZE_UNITS: Final = {
     "": 1,
     "b": 1,
@@ -24,18 +26,20 @@ _SIZE_UNITS: Final = {
     **{letter: 1024 ** (power + 1) for power, letter in enumerate("kmgt")},
     **{f"{letter}b": 1000 ** (power + 1) for power, letter in enumerate("kmgt")},
 }
-_DURATION_PART: Final = re.compile(r"([0-9]+(?:\.[0-9]+)?) *([A-Za-z]+) *")
+_DURATION_PART: Final = r"([0-9]+(?:\.[0-9]+)?) *([A-Za-z]+) *"
 
 
 def exact_duration_ms(text: str, *, may_be_months: bool = False) -> Fraction:
     """Parse a duration with units, such as `250ms`, `1h30m` or `7 days`, into ms.
 
     `6M` is refused as ambiguous, and so is `6m` where the duration `may_be_months`."""
-    parts = _DURATION_PART.findall(text)
+    from fractions import Fraction  # most commands are given no duration
+
+    parts = re.findall(_DURATION_PART, text)
     units = [unit for _, unit in parts]
     if (
         not parts
-        or _DURATION_PART.sub("", text)
+        or re.sub(_DURATION_PART, "", text)
         or any(unit.lower() not in DURATION_UNITS_MS for unit in units)
     ):
         raise ValueError(
@@ -64,7 +68,7 @@ def parse_duration_with_unit_ms(text: str) -> int:
 
 def parse_size_bytes(text: str) -> int:
     """Parse a size such as `512`, `64KiB`, `64Ki` or `64k` (all binary) or `10MB` (decimal) into bytes."""
-    found = _SIZE.fullmatch(text.strip())
+    found = re.fullmatch(_SIZE, text.strip())
     if found is None or found[2].lower() not in _SIZE_UNITS:
         raise ValueError(
             f"{text!r} is not a size: write a number with B, KiB, MiB, GiB, TiB or kB, MB, GB, TB"

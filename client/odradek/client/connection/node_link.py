@@ -15,7 +15,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 import grpc
@@ -59,26 +58,25 @@ _ATTEMPT_S: Final = SETUP_TIMEOUT_MS / 1000 + 5
 _GET_CLUSTER: Final = rpc_of(GetClusterRequest)
 _WHY_SILENT: Final = "Is the host name right? If the node is still starting, its log says what it waits for"
 
-_CLOSED_AT_ONCE: Final = re.compile(
-    "failed to connect.*(closed|reset|broken pipe|handshake|verification|peer name|unwrap)", re.IGNORECASE
+_CLOSED_AT_ONCE: Final = (
+    "(?i)failed to connect.*(closed|reset|broken pipe|handshake|verification|peer name|unwrap)"
 )
-_NOT_VERIFIED: Final = re.compile("failed to connect.*certificate", re.IGNORECASE)
-_OTHER_PROTOCOL: Final = re.compile(
-    "failed to connect.*(closed|reset|broken pipe|HTTP/2|http1|ALPN|handshake)|Method not found",
-    re.IGNORECASE,
+_NOT_VERIFIED: Final = "(?i)failed to connect.*certificate"
+_OTHER_PROTOCOL: Final = (
+    "(?i)failed to connect.*(closed|reset|broken pipe|HTTP/2|http1|ALPN|handshake)|Method not found"
 )
 
 log = logging.getLogger(__name__)
 
 
-@dataclass(slots=True)
 class ClientIdentity:
     """What the links of one client share. `cluster_id` is empty until the first node has answered."""
 
-    client_id: str
-    security: Security
-    cluster_id: str = ""
-    refusals: Refusals = field(default_factory=Refusals)
+    def __init__(self, client_id: str, security: Security) -> None:
+        self.client_id = client_id
+        self.security = security
+        self.cluster_id = ""
+        self.refusals = Refusals()
 
     def metadata(self, cluster_id: str) -> CallMetadata:
         """Return the metadata of a call for this cluster, or for any if the id is empty. Raises AuthenticationError."""
@@ -297,7 +295,7 @@ class NodeLink:
                 node = await self._identify(channel)
         except grpc.aio.AioRpcError as failed:
             self.other_cluster_id = ""
-            is_untrusted = authority is None and _NOT_VERIFIED.match(failed.details() or "")
+            is_untrusted = authority is None and re.match(_NOT_VERIFIED, failed.details() or "")
             if is_untrusted and (found := await self._client.security.authority_of(self.address)):
                 return await self._connect_trusting(found)
             error = await self._diagnose(failed, authority)
@@ -348,7 +346,7 @@ class NodeLink:
         error = from_rpc(failed)
         details = failed.details() or ""
         security = self._client.security
-        is_suspect = error.reason == "UNAVAILABLE" and _CLOSED_AT_ONCE.match(details)
+        is_suspect = error.reason == "UNAVAILABLE" and re.match(_CLOSED_AT_ONCE, details)
         if is_suspect and (why := await security.why_refused(self.address, authority)):
             self.is_wrong_port = False
             # If TLS has worked with this address before, the failure may be transient (a proxy, a renewal).
@@ -368,7 +366,7 @@ class NodeLink:
 
     async def _why_wrong_port(self, details: str) -> str | None:
         """Explain the failure if another listener than that of gRPC is at the address."""
-        if self.has_answered or not _OTHER_PROTOCOL.match(details):
+        if self.has_answered or not re.match(_OTHER_PROTOCOL, details):
             self.is_wrong_port = False
             return None
         if not self.is_wrong_port and (why := await self._client.security.why_not_grpc(self.address)):

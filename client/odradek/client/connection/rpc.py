@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from typing import Any, Generic, Protocol, Self, TypeVar
+from typing import Any, Generic, NamedTuple, Protocol, Self, TypeVar
 
 from google.protobuf.message_factory import GetMessageClass
 
@@ -30,8 +29,7 @@ class GrpcRequest(Protocol[_ResponseT_co]):
         """Exists only for the type checker: `proto/tools/compile_protos.py` writes it into the `.pyi` files."""
 
 
-@dataclass(frozen=True, slots=True)
-class Rpc(Generic[ResponseT]):
+class Rpc(NamedTuple, Generic[ResponseT]):
     """Describes a method of the gRPC API, such as "LogService/Metadata". `rpc_of` makes one."""
 
     name: str

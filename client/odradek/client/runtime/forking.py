@@ -10,7 +10,6 @@ import sys
 import threading
 import time
 from contextlib import suppress
-from pathlib import Path
 from typing import Final
 from weakref import WeakSet
 
@@ -95,9 +94,10 @@ def _do_others_import_grpc() -> bool:
 def _has_grpc_threads() -> bool:
     """Detect whether any library has started gRPC, by the name of its native threads. Always False without /proc."""
     with suppress(OSError):
-        return any(
-            text_files.read(name) == "event_engine\n" for name in Path("/proc/self/task").glob("*/comm")
-        )
+        for thread in os.listdir("/proc/self/task"):
+            with suppress(OSError):  # the thread has ended
+                if text_files.read(f"/proc/self/task/{thread}/comm") == "event_engine\n":
+                    return True
     return False
 
 
