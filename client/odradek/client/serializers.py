@@ -125,12 +125,16 @@ def deserialized(
     record: ConsumerRecord, of_key: Convert | None, of_value: Convert | None
 ) -> ConsumerRecord[Any, Any]:
     """Return a copy of the record with its key and value deserialized. Raises DeserializationError."""
-    parts = []
-    for name, data, deserializer in (("key", record.key, of_key), ("value", record.value, of_value)):
-        try:
-            parts.append(data if data is None or deserializer is None else deserializer(data))
-        except Exception as error:
-            raise DeserializationError(
-                record, f"{name}_deserializer raised {type(error).__name__}: {error}"
-            ) from error
-    return ConsumerRecord(*record[:4], parts[0], parts[1], record.headers)
+    topic, partition, offset, timestamp_ms, key, value, headers = record
+    name = "key"
+    try:
+        if of_key is not None and key is not None:
+            key = of_key(key)
+        name = "value"
+        if of_value is not None and value is not None:
+            value = of_value(value)
+    except Exception as error:
+        problem = f"{name}_deserializer raised {type(error).__name__}: {error}"
+        raise DeserializationError(record, problem) from error
+    # Half the cost of the constructor, which is paid for every record.
+    return tuple.__new__(ConsumerRecord, (topic, partition, offset, timestamp_ms, key, value, headers))

@@ -37,7 +37,7 @@ class ConsumerConfig:
     offset_reset: str = "earliest"
     session_timeout_ms: int | None = None
     rebalance_timeout_ms: int = REBALANCE_TIMEOUT_MS
-    credit: int = 1000
+    credit: int = 5000
     max_buffered_bytes: int = 50_000_000
     auto_commit: bool = True
     isolation_level: str = "read_committed"

@@ -20,7 +20,7 @@ from odradek.client.connection.cluster import DEFAULT_CLIENT_ID, ClusterConnecti
 from odradek.client.consumer.config import TOPICS_ARE_A_LIST, ConsumerConfig
 from odradek.client.consumer.exactly_once import ExactlyOnceState, OffsetClaim
 from odradek.client.consumer.polled import PolledRecords
-from odradek.client.consumer.state import ConsumerState, RebalanceEvent
+from odradek.client.consumer.state import ACKNOWLEDGE_DELAY_MS, ConsumerState, RebalanceEvent
 from odradek.client.consumer.stream import ConsumeStream
 from odradek.client.errors import (
     CallTimeoutError,
@@ -61,6 +61,11 @@ _NOT_STARTED: Final = (
 )
 
 log = logging.getLogger(__name__)
+
+
+def check_max_records(max_records: int) -> None:
+    if max_records < 1:
+        raise ValueError("max_records must be at least 1")
 
 
 class ConsumerSettings(TypedDict, Generic[V, K], total=False):
@@ -135,7 +140,7 @@ class Consumer(Generic[V, K]):
       progress. If you omit this option and keep asking for records during a rebalance, the consumer may stop waiting
       after only 5 seconds. Another member then receives your unfinished records, so always pass the option if other
       tasks process the records.
-    * `credit` (1000), `max_buffered_bytes` (50 MB): how many records and bytes the consumer fetches in advance.
+    * `credit` (5000), `max_buffered_bytes` (50 MB): how many records and bytes the consumer fetches in advance.
     * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object, such as `json_deserializer`.
       A key or value that is None stays None.
     * `on_revoked`: a function that receives the partitions that this member loses. A rebalance waits for the function,
@@ -185,6 +190,7 @@ class Consumer(Generic[V, K]):
         self._turn_ends_ms = 0
         self._polled: PolledRecords | None = None
         """What the latest `poll` returned, if the consumer can commit."""
+        self._loan_timer: asyncio.TimerHandle | None = None
         self._rebalance_timers: dict[Callable[[], None], asyncio.TimerHandle] = {}
         self._reading_task: asyncio.Task[Any] | None = None
         self._works_in_background = "rebalance_timeout_ms" in settings
@@ -238,13 +244,14 @@ class Consumer(Generic[V, K]):
             return
         check_loop(self._loop)
         self._is_closed = True
+        self._state.end_loan()
         try:
             if self._stream is not None:
                 await self._stream.close()
         finally:
             if self._calling is not None:
                 self._calling.cancel()
-            for timer in self._rebalance_timers.values():
+            for timer in filter(None, (self._loan_timer, *self._rebalance_timers.values())):
                 timer.cancel()
             self._stream = None  # its cancelled tasks refer to the channels, which would keep gRPC running
             self._state.fail(ClosedError("the consumer is closed"))
@@ -261,13 +268,22 @@ class Consumer(Generic[V, K]):
 
         Raises DeserializationError for one record, and another OdradekError when the consumer cannot continue.
         """
+        if asyncio.get_running_loop() is not self._loop:
+            check_loop(self._loop)
+        may_borrow = steady_ms() < self._turn_ends_ms and not self._is_stopped
+        record: ConsumerRecord[Any, Any] | None = next(self._state.loan.items, None) if may_borrow else None
+        if record is None:
+            record = await self._next_and_lend()
+        if self._of_key or self._of_value:
+            return deserialized(record, self._of_key, self._of_value)
+        return record
+
+    async def _next_and_lend(self) -> ConsumerRecord:
         if self._begin_read() >= self._turn_ends_ms:
             self._turn_ends_ms = await let_others_run()
         while not self._is_closed and not self._is_stopped:
-            if (record := self._take()) is not None:
-                if self._of_key or self._of_value:
-                    return deserialized(record, self._of_key, self._of_value)
-                return record
+            if records := self._take_and_lend():
+                return records[0]
             await self._wait(None)
         raise StopAsyncIteration
 
@@ -281,8 +297,7 @@ class Consumer(Generic[V, K]):
 
         Raises DeserializationError for a record that cannot be decoded. The next call continues after that record.
         Raises another OdradekError if the consumer cannot continue."""
-        if max_records < 1:
-            raise ValueError("max_records must be at least 1")
+        check_max_records(max_records)
         now_ms = self._begin_read()
         if now_ms >= self._turn_ends_ms:
             self._turn_ends_ms = await let_others_run()
@@ -323,7 +338,8 @@ class Consumer(Generic[V, K]):
         self._state.put_back(left, polled.raw)
         self._send_due()
 
-    def _take(self) -> ConsumerRecord[Any, Any] | None:
+    def _take(self) -> list[ConsumerRecord]:
+        """Return the next record in a list, which is empty if there is none."""
         if self._callback_error is not None:
             error, self._callback_error = self._callback_error, None
             raise error
@@ -334,27 +350,39 @@ class Consumer(Generic[V, K]):
             raise stream.failure
         if self._state.owes_release:  # the partitions that it keeps may never run out of records
             self._send_due(wants_more=True)
-        taken = self._state.take() if self._calling is None else None
-        if not taken:
+        taken = self._state.take() if self._calling is None else []
+        if taken:
+            stream.wake()
+        else:
             self._send_due(wants_more=True)
-            return None
-        stream.wake()
-        return taken[0]
+        return taken
+
+    def _take_and_lend(self) -> list[ConsumerRecord]:
+        """Take the next record for a loop over the consumer, and lend it those that follow."""
+        if taken := self._take():
+            self._state.lend(steady_ms())
+            if self._state.loan.uncounted and self._loan_timer is None:
+                loop = asyncio.get_running_loop()
+                self._loan_timer = loop.call_later(ACKNOWLEDGE_DELAY_MS / 1000, self._end_loan)
+        return taken
+
+    def _end_loan(self) -> None:
+        """Acknowledge what the program has finished, which must not wait until a slow loop has used up its loan."""
+        self._loan_timer = None
+        self._state.end_loan()
+        self._send_due()
 
     def _take_many(self, most: int) -> list[ConsumerRecord[Any, Any]]:
-        if (first := self._take()) is None:
+        if not (raw := self._take()):
             return []
-        state = self._state
-        records = raw = [first]
         if self._of_key or self._of_value:
-            records = [deserialized(first, self._of_key, self._of_value)]
+            records = [deserialized(raw[0], self._of_key, self._of_value)]
             with suppress(DeserializationError):  # the bad record stays buffered, and the next call raises
-                while len(records) < most and (record := state.peek()) is not None:
-                    records.append(deserialized(record, self._of_key, self._of_value))
-                    raw += state.take()
+                for record in self._state.peek(most - 1):
+                    records += [deserialized(record, self._of_key, self._of_value)]
+            raw += self._state.take(len(records) - 1)
         else:
-            while len(records) < most and (more := state.take(most - len(records))):
-                records += more
+            records = raw = raw + self._state.take(most - 1)
         self._send_due()
         if not self._config.can_commit:
             return records

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from typing import Any, Final, NamedTuple
 
 from odradek.client.consumer.config import ConsumerConfig
+from odradek.client.consumer.partition import TopicPartitionState
 from odradek.client.consumer.state import ConsumerState
 from odradek.client.errors import OdradekError
 from odradek.client.outgoing.record_checks import RecordChecker
@@ -47,14 +48,13 @@ class ExactlyOnceState(ConsumerState):
         """The program holds records of an earlier assignment, which can no longer be committed."""
         self._transacted: Future[bool] | None = None
 
-    def peek(self) -> ConsumerRecord | None:
-        return None if self._is_claiming else super().peek()
+    @property
+    def _holds_back(self) -> bool:
+        return self._is_claiming or super()._holds_back
 
-    def take(self, most: int = 1) -> list[ConsumerRecord]:
-        records = [] if self._is_claiming else super().take(most)
-        if records:
-            self._firsts.setdefault(records[0].topic_partition, records[0].offset)
-        return records
+    def _note_handed(self, progress: TopicPartitionState, records: list[ConsumerRecord]) -> None:
+        super()._note_handed(progress, records)
+        self._firsts.setdefault(progress.tp, records[0].offset)
 
     def is_finished(self, *, wants_more: bool) -> bool:
         return not self._is_claiming and not self._handed_of_revoked()
@@ -70,6 +70,7 @@ class ExactlyOnceState(ConsumerState):
         consumer then holds back records until the caller calls `settle`."""
         if self._is_claiming:
             raise RuntimeError("the records of this consumer are being committed by another transaction")
+        self.end_loan()
         self._is_claiming = True
         if self._is_outdated:
             return None
@@ -85,6 +86,7 @@ class ExactlyOnceState(ConsumerState):
 
     def settle(self, *, is_committed: bool) -> bool:
         """Resume after a transaction ends. Returns True if the stream must be reopened at the committed offsets."""
+        self.end_loan()
         must_rewind = self._is_outdated or (not is_committed and (self._is_claiming or bool(self._handed)))
         self._is_claiming = self._is_outdated = False
         self._handed.clear()

@@ -194,9 +194,14 @@ class FetchBuffer:
         self._chunks.clear()
         self._count = self.size_bytes = 0
 
-    def peek(self) -> ConsumerRecord | None:
-        """Return the next buffered record without removing it."""
-        return self._chunks[0].records[self._chunks[0].next] if self._chunks else None
+    def peek(self, most: int) -> list[ConsumerRecord]:
+        """Return up to `most` of the next records without removing them."""
+        records: list[ConsumerRecord] = []
+        for chunk in self._chunks:
+            if len(records) == most:
+                break
+            records += chunk.records[chunk.next : chunk.next + most - len(records)]
+        return records
 
     def take(self, most: int) -> tuple[TopicPartitionState, list[ConsumerRecord]] | None:
         """Remove and return up to `most` of the next records, all of one partition, and advance its position."""

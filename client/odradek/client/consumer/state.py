@@ -15,6 +15,9 @@ grants more whenever half of that limit has been handed out or dropped.
 Rebalance: between `Revoking` and `Assigned` no record of a revoked partition is handed out. In the classic protocol all
 are revoked. The consumer sends `Release` when the program has finished the records that it already has of them. So the
 group waits for the work in progress, and not for the buffer.
+
+Loans: a loop over the consumer takes most records from a `loan`. Every call and response that commits, or that can
+change which records come next, begins with `end_loan`.
 """
 
 from __future__ import annotations
@@ -25,6 +28,7 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 from odradek.client.consumer.config import ConsumerConfig
+from odradek.client.consumer.loan import LOAN_MAX, Loan
 from odradek.client.consumer.partition import UNKNOWN, FetchBuffer, TopicPartitionState
 from odradek.client.errors import CommitFailedError, InvalidRequestError, OdradekError
 from odradek.client.records import INT64_MAX, ConsumerRecord, Position, TopicPartition, check_int
@@ -72,6 +76,8 @@ class ConsumerState:
         self._recreated: set[str] = set()
         """Topics whose id has changed. The program may still hold records of their predecessors."""
         self._buffer = FetchBuffer()
+        self.loan: Loan[ConsumerRecord] = Loan()
+        self._lent_ms = 0
         self._generation = _NO_GENERATION
         self._is_assigned = False
         """The current stream has received its assignment, so requests about partitions can be sent."""
@@ -111,25 +117,63 @@ class ConsumerState:
 
     def progress(self, tp: TopicPartition) -> TopicPartitionState:
         """Return the state of a partition. Raises InvalidRequestError if it is not assigned to this consumer."""
+        self._count_loan()
         found = (self._partitions or self._named).get(TopicPartition(*tp))
         if found is None:
             is_early = not self.has_been_assigned and not self._named
             raise _not_assigned(tp, ", which has no assignment yet: wait for on_assigned" if is_early else "")
         return found
 
-    def peek(self) -> ConsumerRecord | None:
-        """Return the next record without removing it; None if none is buffered, or all partitions are revoked."""
-        return None if self._is_revoking and not self._leaving else self._buffer.peek()
+    @property
+    def _holds_back(self) -> bool:
+        """Whether no record may be handed out now, because all partitions are revoked."""
+        return self._is_revoking and not self._leaving
+
+    def peek(self, most: int) -> list[ConsumerRecord]:
+        """Return the records that `take` would, without removing them."""
+        self.end_loan()
+        return [] if self._holds_back else self._buffer.peek(most)
 
     def take(self, most: int = 1) -> list[ConsumerRecord]:
-        """Remove and return up to `most` records of one partition; none if none is buffered, or all are revoked."""
-        taken = None if self._is_revoking and not self._leaving else self._buffer.take(most)
-        if taken is None:
-            return []
-        progress, records = taken
+        """Remove and return up to `most` records; none if none is buffered, or all partitions are revoked."""
+        self.end_loan()
+        return [] if self._holds_back else self._hand_out(most)
+
+    def _hand_out(self, most: int) -> list[ConsumerRecord]:
+        records: list[ConsumerRecord] = []
+        while len(records) < most and (taken := self._buffer.take(most - len(records))):
+            progress, run = taken
+            self._note_handed(progress, run)
+            records += run
+        return records
+
+    def _note_handed(self, progress: TopicPartitionState, records: list[ConsumerRecord]) -> None:
         self._handed[progress] = records[-1].offset + 1
         self._credit_due += len(records)
-        return records
+
+    def lend(self, now_ms: int) -> None:
+        """Offer the next records in `loan`. Taking one of them is like a read that returns one record."""
+        if not self.owes_release:  # each read may be the one that lets the rebalance continue
+            self.loan.begin(self.peek(LOAN_MAX))
+            self._lent_ms = now_ms
+
+    def end_loan(self) -> None:
+        if self.loan.uncounted:
+            self._hand_out_lent(self.loan.end())
+
+    def _count_loan(self) -> None:
+        """Bring the positions up to date, for a call that does not change which records come next."""
+        if self.loan.uncounted:
+            self._hand_out_lent(self.loan.count())
+
+    def _hand_out_lent(self, count: int) -> None:
+        """Account for the records that the program has taken from the loan. It may still be working on the last."""
+        if count and self._config.auto_commit:
+            self._hand_out(count - 1)
+            self._acknowledge_handed(self._lent_ms)
+            count = 1
+        handed = self._hand_out(count)
+        assert len(handed) == count, f"{count} lent records were taken, and the buffer has {len(handed)}"
 
     def put_back(
         self, records: Sequence[ConsumerRecord[Any, Any]], raw: Sequence[ConsumerRecord] = ()
@@ -138,6 +182,7 @@ class ConsumerState:
 
         `raw` has all records of that poll, as `take` returned them. If possible they return to the buffer, because a
         seek fetches them again, and makes the node refuse a transaction with the records before them."""
+        self.end_loan()
         for progress, offset in reversed(self._first_unfinished(records).items()):
             again = [one for one in raw if one.offset >= offset and one.topic_partition == progress.tp]
             if again and again[-1].offset + 1 == self._handed[progress] and self._is_flowing(progress):
@@ -186,6 +231,10 @@ class ConsumerState:
 
     def acknowledge_handed(self, now_ms: int) -> None:
         """Acknowledge all records that were handed out."""
+        self.end_loan()
+        self._acknowledge_handed(now_ms)
+
+    def _acknowledge_handed(self, now_ms: int) -> None:
         if self._handed:
             if self._config.can_commit:
                 for progress, offset in self._handed.items():
@@ -194,7 +243,8 @@ class ConsumerState:
 
     def acknowledge(self, record: ConsumerRecord[Any, Any], now_ms: int) -> None:
         """Acknowledge a record and all before it in its partition, if that partition is still assigned."""
-        progress = self._partitions.get(TopicPartition(record.topic, record.partition))
+        self._count_loan()
+        progress = self._partitions.get((record.topic, record.partition))  # type: ignore[call-overload]
         if progress is not None and self._config.can_commit:
             self._has_acknowledged = True
             if not self._is_of_deleted_topic(progress.tp, record.offset + 1):
@@ -225,6 +275,7 @@ class ConsumerState:
         """Queue a commit of `offsets`; by default of the acknowledged records, or of all that were handed out if the
         program never acknowledges, up to the `unreached` ones. Returns the offsets. The future `promise` gets None or
         CommitFailedError."""
+        self.end_loan()
         if offsets is None:
             self._commits_handed = not self._config.auto_commit
             wanted = {
@@ -257,6 +308,7 @@ class ConsumerState:
 
     def commit_again(self, offsets: Mapping[TopicPartition, int], promise: Future[Any]) -> None:
         """Repeat a commit that failed, without undoing what the program has acknowledged or committed since."""
+        self.end_loan()
         newest = dict(offsets)
         for tp in offsets:
             progress = self._partitions.get(tp)
@@ -275,6 +327,7 @@ class ConsumerState:
 
     def seek(self, tp: TopicPartition, position: Position, promise: Future[Any]) -> None:
         """Queue a seek, whose future gets the resulting offset. Raises InvalidRequestError if `tp` is not assigned."""
+        self.end_loan()
         progress = self.progress(tp)
         progress.reached = max(progress.reached, progress.position, progress.acknowledged or UNKNOWN)
         progress.acknowledged, progress.gap = None, range(0)
@@ -288,6 +341,7 @@ class ConsumerState:
     def _seek(
         self, progress: TopicPartitionState, position: Position, promise: Future[Any] | None = None
     ) -> None:
+        assert not self.loan.uncounted, "a seek would drop records that are lent"
         self._credit_due += self._buffer.drop(progress)
         request_id = self._next_id()
         progress.seek = (request_id, position)
@@ -298,6 +352,7 @@ class ConsumerState:
 
     def pause(self, tps: Iterable[TopicPartition]) -> None:
         """Stop handing out records of these partitions. Raises InvalidRequestError if one is not assigned."""
+        self.end_loan()
         paused = [one for one in [self.progress(tp) for tp in tps] if not one.is_paused]
         for progress in paused:
             progress.is_paused = True
@@ -309,6 +364,7 @@ class ConsumerState:
 
     def resume(self, tps: Iterable[TopicPartition]) -> None:
         """Continue paused partitions. Raises InvalidRequestError if one is not assigned."""
+        self.end_loan()
         resumed = [one for one in [self.progress(tp) for tp in tps] if one.is_paused]
         request = pb.ConsumeRequest()
         for progress in resumed:
@@ -329,6 +385,7 @@ class ConsumerState:
 
     def on_disconnected(self, error: OdradekError | None = None) -> bool:
         """Drop the buffer and unsent requests of an ended stream. Returns whether only a transaction failed."""
+        self.end_loan()
         self._buffer.clear()
         self._outbox.clear()
         self._credit_due = self._used_bytes = 0
@@ -351,7 +408,9 @@ class ConsumerState:
                 self._used_bytes += arrived.size_bytes
             for skipped in response.records.skipped:
                 self._on_skipped(skipped)
-        elif kind == "assigned":
+            return
+        self.end_loan()
+        if kind == "assigned":
             self._on_assigned(response.assigned)
         elif kind == "revoking":
             self._on_revoking(response.revoking)

@@ -15,6 +15,7 @@ import inspect
 import os
 import sys
 import threading
+from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import suppress
 from functools import partial, wraps
@@ -30,6 +31,8 @@ from odradek.common.windows import LONGEST_WAIT_S
 
 EXIT_TIMEOUT_S: Final = 10.0
 """How long the exit of the process waits for clients that were not closed."""
+POST_DELAY_S: Final = 0.001
+"""How long posted calls are collected. Waking the loop for each would cost more than the calls."""
 
 
 class Closable(Protocol):
@@ -58,6 +61,8 @@ class BackgroundLoop:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
         self._calls: dict[Reply, asyncio.Task[None]] = {}
+        self._posted: deque[Callable[[], object]] = deque()
+        self._is_post_due = False
         self.clients: set[Closable] = set()
         self._closing: dict[Closable, asyncio.Task[None]] = {}
 
@@ -109,7 +114,30 @@ class BackgroundLoop:
             raise error
         return result
 
+    def post(self, function: Callable[[], object]) -> None:
+        """Call the function on the loop soon, and before any later `run` or `close`. It should raise nothing."""
+        self._posted.append(function)
+        if not self._is_post_due:
+            try:
+                self._is_post_due = True
+                self.loop.call_soon_threadsafe(self.loop.call_later, POST_DELAY_S, self._on_post_due)
+            except BaseException:  # Ctrl-C
+                self._is_post_due = False
+                raise
+
+    def _on_post_due(self) -> None:
+        self._is_post_due = False
+        self._call_posted()
+
+    def _call_posted(self) -> None:
+        for _ in range(len(self._posted)):
+            try:
+                self._posted.popleft()()
+            except Exception as error:  # the other calls may be those of other clients
+                self.loop.call_exception_handler({"message": "a call of a client failed", "exception": error})
+
     def _begin(self, function: Callable[[], Any], reply: Reply) -> None:
+        self._call_posted()
         task = self._calls[reply] = asyncio.create_task(_answer(function, reply))
         task.add_done_callback(lambda _: self._calls.pop(reply))
 
@@ -121,6 +149,7 @@ class BackgroundLoop:
         self, client: C, how: Callable[[C], Coroutine[Any, Any, None]] | None = None
     ) -> asyncio.Task[None]:
         """Start closing a client, and return the task, which all callers share. Call this on the background loop."""
+        self._call_posted()
         if client not in self._closing:
             self.clients.discard(client)
             task = self._closing[client] = asyncio.create_task(client.close() if how is None else how(client))
@@ -149,6 +178,10 @@ async def _answer(function: Callable[[], Any], reply: Reply) -> None:
 
 _background = BackgroundLoop()
 _started_without_address: WeakSet[BlockingClient[Any]] = WeakSet()
+
+
+def current_background() -> BackgroundLoop:
+    return _background
 
 
 def _after_fork() -> None:

@@ -2,6 +2,8 @@
 
 `on_assigned` and `on_revoked` run in the thread that asks for records, as in Kafka's clients. So they never
 overlap with that thread's work on a record, and can call the consumer.
+
+A switch of threads costs as much as a hundred records, so a loop takes its records from a loan (`consumer/loan`).
 """
 
 from __future__ import annotations
@@ -9,18 +11,22 @@ from __future__ import annotations
 import asyncio
 import inspect
 import threading
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from functools import partial
-from typing import Any, Final, Generic, Self, Unpack
+from functools import partial, wraps
+from typing import Any, Final, Generic, Self, TypeAlias, Unpack
 
 from odradek.client.consumer import consumer
-from odradek.client.errors import ClosedError
+from odradek.client.errors import ClosedError, DeserializationError
 from odradek.client.records import ConsumerRecord, K, OutputRecord, TopicPartition, V
 from odradek.client.runtime.event_loop import steady_ms
+from odradek.client.serializers import deserialized
 from odradek.client.sync.background import BlockingClient, blocking
 
 _ITERATION_POLL_MS: Final = 60_000
+_NOTHING: Final[Iterator[ConsumerRecord]] = iter(())
+
+_Take: TypeAlias = Callable[["_PolledConsumer"], list[ConsumerRecord[Any, Any]]]
 
 
 @dataclass(slots=True)
@@ -29,6 +35,13 @@ class _Taken:
 
     records: list[ConsumerRecord[Any, Any]] = field(default_factory=list)
     callback: Callable[[], object] | None = None
+    lent: Iterator[ConsumerRecord] = _NOTHING
+
+
+class _Borrower(threading.local):
+    """The records that are lent to the current thread. Another thread has to ask the consumer, which may refuse it."""
+
+    lent = _NOTHING
 
 
 class _PolledConsumer(consumer.Consumer[Any, Any]):
@@ -42,6 +55,7 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
             self._callbacks[kind] = callback and partial(self._hand_over, callback)
         self._due: Callable[[], object] | None = None
         self.called_back = asyncio.Event()
+        self.borrower = _Borrower()
         self._holder: threading.Thread | None = None
         """The thread whose records the next read acknowledges."""
 
@@ -51,17 +65,19 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
         self._wake_waiting()
         await self.called_back.wait()
 
-    async def read(self, taken: _Taken, max_records: int, deadline_ms: int, thread: threading.Thread) -> None:
-        """Poll into `taken` until there are records, a callback is due, or the deadline has passed."""
+    async def read(self, taken: _Taken, take: _Take, deadline_ms: int, thread: threading.Thread) -> None:
+        """Call `take` until there are records for `taken`, a callback is due, or the deadline has passed."""
         if self._config.auto_commit and self._config.can_commit:
             self._check_thread(thread)
-        taken.records = await self.poll(max_records, 0)
-        while not taken.records and self._due is None and (left_ms := deadline_ms - steady_ms()) > 0:
-            if self._is_stopped:
+        self._begin_read()
+        while True:
+            self._check_open()
+            taken.records = take(self)
+            left_ms = deadline_ms - steady_ms()
+            if taken.records or self._due is not None or self._is_stopped or left_ms <= 0:
                 break
             await self._wait(left_ms)
-            self._check_open()
-            taken.records = self._take_many(max_records)
+        taken.lent = self._state.loan.items
         taken.callback, self._due = self._due, None
         if not taken.records:
             self._holder = None
@@ -87,8 +103,8 @@ class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
     has records, because it would mark those as processed. Call `stop` from a signal handler or another thread to end
     the loop.
 
-    `on_assigned` and `on_revoked` must be plain functions, and run in the thread that reads. Deserializers run in a
-    background thread, and must not block.
+    `on_assigned` and `on_revoked` must be plain functions, and run in the thread that reads. So do deserializers in a
+    loop over the consumer. `poll` runs them in a background thread, where they must not block.
     """
 
     def __init__(
@@ -102,34 +118,64 @@ class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
     def __next__(self) -> ConsumerRecord[V, K]:
         """Wait for the next record. The iteration ends when the consumer is stopped or closed."""
         try:
-            while not self._client._is_stopped:
-                if records := self.poll(1, _ITERATION_POLL_MS):
-                    return records[0]
-            self._run(_PolledConsumer._begin_read)  # acknowledges the last record
+            background = self._started()
+            client = self._client
+            record = None if client._is_stopped else next(client.borrower.lent, None)
+            if record is None:
+                record = self._next_and_borrow()
         except ClosedError:
-            if not self._is_closed and not self._client._is_closed:
-                raise
+            if self._is_closed or self._client._is_closed:
+                raise StopIteration from None
+            raise
+        if not (client._of_key or client._of_value):
+            return record  # type: ignore[return-value]
+        try:
+            return deserialized(record, client._of_key, client._of_value)
+        except DeserializationError:
+            raise
+        except BaseException:  # Ctrl-C
+            background.loop.call_soon_threadsafe(client.put_back, _Taken([record]))
+            raise
+
+    def _next_and_borrow(self) -> ConsumerRecord:
+        while not self._client._is_stopped:
+            taken = self._read(_PolledConsumer._take_and_lend, _ITERATION_POLL_MS)
+            if taken.records:
+                self._client.borrower.lent = taken.lent
+                return taken.records[0]
+        self._run(_PolledConsumer._begin_read)  # acknowledges the last record
         raise StopIteration
 
     def poll(self, max_records: int = 500, timeout_ms: int = 1000) -> list[ConsumerRecord[V, K]]:
         """Return the available records, at most `max_records`. Waits for the first one for at most `timeout_ms`."""
+        consumer.check_max_records(max_records)
+        return self._read(lambda client: client._take_many(max_records), timeout_ms).records
+
+    def _read(self, take: _Take, timeout_ms: int) -> _Taken:
+        """Wait for records, and run the rebalance callbacks that become due meanwhile."""
         background = self._started()
         client, deadline_ms = self._client, steady_ms() + timeout_ms
         while True:
             taken = _Taken()
             try:
-                background.run(
-                    partial(client.read, taken, max_records, deadline_ms, threading.current_thread())
-                )
+                background.run(partial(client.read, taken, take, deadline_ms, threading.current_thread()))
             except BaseException:
                 background.loop.call_soon_threadsafe(client.put_back, taken)
                 raise
             if taken.callback is None:
-                return taken.records
+                return taken
             try:
                 taken.callback()
             finally:
                 background.loop.call_soon_threadsafe(client.called_back.set)
+
+    @wraps(consumer.Consumer.acknowledge)
+    def acknowledge(self, record: ConsumerRecord[Any, Any]) -> None:
+        background = self._started()
+        self._client._check_group()
+        if not isinstance(record, ConsumerRecord):
+            raise TypeError(f"expected a ConsumerRecord, not {type(record).__name__}")
+        background.post(partial(self._client.acknowledge, record))
 
     def transact(self, records: Iterable[OutputRecord]) -> bool:
         """Write `records` and commit the consumed offsets in one transaction, as `odradek.client.Consumer.transact`
@@ -146,7 +192,6 @@ class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
         return frozenset(self._run(lambda client: client.assignment))
 
     stop = blocking(consumer.Consumer.stop)
-    acknowledge = blocking(consumer.Consumer.acknowledge)
     release = blocking(consumer.Consumer.release)
     commit = blocking(consumer.Consumer.commit)
     seek = blocking(consumer.Consumer.seek)

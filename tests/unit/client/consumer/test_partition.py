@@ -49,7 +49,7 @@ def test_absent_is_not_empty():
     raw.headers.add(key="b")
     buffer = FetchBuffer()
     buffer.add(TopicPartitionState(TP, 0), pb.PartitionRecords(records=[raw]))
-    assert buffer.peek() == ConsumerRecord("t", 0, 4, -1, b"", None, (("a", b""), ("b", None)))
+    assert buffer.peek(5) == [ConsumerRecord("t", 0, 4, -1, b"", None, (("a", b""), ("b", None)))]
 
 
 def test_a_place_that_is_gone_is_replaced_by_the_nodes_word():

@@ -3,8 +3,9 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from tests.support.waiting import wait_until
 
-from odradek.client import json_deserializer
+from odradek.client import DeserializationError, json_deserializer
 from odradek.client.sync.background import BackgroundLoop
 
 
@@ -108,3 +109,43 @@ def test_the_end_of_a_stopped_iteration_acknowledges_its_last_record(broker):
         offsets = [consumer.stop() or record.offset for record in consumer]
         consumer.close()  # unlike the end of a `with` block, this acknowledges nothing
         assert offsets == [offset]
+
+
+def test_a_loop_does_not_switch_threads_for_each_record(broker, monkeypatch):
+    run, calls = BackgroundLoop.run, []
+    monkeypatch.setattr(BackgroundLoop, "run", lambda *given: calls.append(None) or run(*given))
+    monkeypatch.setattr("odradek.client.consumer.consumer.ACKNOWLEDGE_DELAY_MS", 60_000)
+    with broker.consumer("t", group_id="g", auto_commit=False) as consumer:
+        for record in itertools.islice(consumer, 60):
+            consumer.acknowledge(record)
+        assert len(calls) < 10
+        assert consumer.position(("t", 0)) == 60
+    with broker.consumer("t", group_id="g") as consumer:
+        assert next(consumer).offset == 60
+
+
+def test_finished_records_are_committed_while_the_loop_is_stuck_at_the_next(broker):
+    with broker.consumer("t", group_id="g") as consumer, broker.admin() as admin:
+        assert [record.offset for record in itertools.islice(consumer, 8)] == list(range(8))
+        wait_until(lambda: [one.offset for one in admin.list_group_offsets("g")] == [7])
+        assert next(consumer).offset == 8
+
+
+def test_a_loop_deserializes_only_what_it_gets_and_repeats_it_after_ctrl_c(broker):
+    seen, errors = [], {2: KeyboardInterrupt, 4: ValueError}
+
+    def deserialize(data):
+        seen.append((int(data), threading.current_thread()))
+        if error := errors.pop(int(data), None):
+            raise error
+        return int(data)
+
+    with broker.consumer("t", group_id="g", value_deserializer=deserialize) as consumer:
+        assert [next(consumer).value for _ in range(2)] == [0, 1]
+        with pytest.raises(KeyboardInterrupt):
+            next(consumer)
+        assert [next(consumer).value for _ in range(2)] == [2, 3]
+        with pytest.raises(DeserializationError):
+            next(consumer)
+        assert next(consumer).value == 5
+    assert seen == [(number, threading.current_thread()) for number in (0, 1, 2, 2, 3, 4, 5)]
