@@ -15,7 +15,7 @@ from typing import Any, Final, Generic, NamedTuple, Self, TypedDict, Unpack
 
 from odradek.client.connection.cluster import DEFAULT_CLIENT_ID, ClusterConnection
 from odradek.client.connection.rpc import rpc_of
-from odradek.client.consumer.queue_state import Disposition, QueueConsumerState, SettlementResult
+from odradek.client.consumer.queue_state import Disposition, MessageLock, QueueConsumerState, SettlementResult
 from odradek.client.consumer.stream import ReconnectingStream
 from odradek.client.descriptions import value_of
 from odradek.client.errors import (
@@ -31,7 +31,7 @@ from odradek.client.runtime.event_loop import check_loop, check_process
 from odradek.client.runtime.forking import disable_grpc_fork_handlers
 from odradek.client.runtime.timeouts import TimeLimit
 from odradek.client.security import Security
-from odradek.client.serializers import decoder_of
+from odradek.client.serializers import converter_of, deserialized
 from odradek.v1 import queue_service_pb2 as pb
 
 RECEIVE: Final = rpc_of(pb.ReceiveRequest)
@@ -111,7 +111,8 @@ class QueueConsumer(Generic[V, K]):
     the consumer finds addresses and credentials when it starts, as the `odradek` command does. A delivered message is
     locked, which hides it from the queue's other consumers. The options are:
 
-    * `credit` (1): how many unsettled messages this consumer may hold. Raise it to process messages concurrently.
+    * `credit` (1): how many unsettled messages this consumer may hold. Raise it to process messages concurrently,
+      or to work through short tasks quickly with `accept_nowait`.
     * `auto_renew_ms` (300000): how long after delivery the node keeps extending a message's lock for you. If you take
       longer to settle the message, the lock expires, and another consumer may get the message.
     * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object. The consumer logs and rejects
@@ -137,7 +138,8 @@ class QueueConsumer(Generic[V, K]):
         self._queue = queue
         self._described: tuple[object, JoinedQueue] | None = None
         self._state = QueueConsumerState(pb.Join(queue=queue, auto_renew_ms=renew_ms), credit)
-        self._decode = decoder_of(settings)
+        self._of_key = converter_of(settings, "key_deserializer")
+        self._of_value = converter_of(settings, "value_deserializer")
         self._connection = ClusterConnection(
             bootstrap,
             client_id=settings.get("client_id", DEFAULT_CLIENT_ID),
@@ -154,8 +156,12 @@ class QueueConsumer(Generic[V, K]):
         self.start()
         return self
 
-    async def __aexit__(self, *exc: object) -> None:
-        await self.close()
+    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+        try:
+            if kind is None:
+                await self.flush()
+        finally:
+            await self.close()
 
     def __del__(self) -> None:
         if self._stream is not None and not self._is_closed:
@@ -226,12 +232,14 @@ class QueueConsumer(Generic[V, K]):
             self._stream.wake()
 
     def _pipeline(self, pending_max: int, linger_ms: int) -> None:
-        """Ask for messages while accepts are pending, for a worker that awaits only `_flush`. Call before `start`."""
+        """Ask for messages while accepts are pending, for a worker that uses `accept_nowait`. Call before `start`."""
         self._state.join.max_pending_accepts, self._state.join.accept_linger_ms = pending_max, linger_ms
 
-    async def _flush(self) -> None:
-        """Wait until each settlement has a result. Unlike `close`, that outlasts the restart of a node."""
-        await asyncio.gather(*self._state.results, return_exceptions=True)
+    async def flush(self) -> None:
+        """Wait until each earlier `accept_nowait` is stored or has failed. Unlike `close`, this waits for a node that
+        restarts. Leaving the consumer's block without an exception calls it."""
+        if results := self._state.results:
+            await asyncio.wait(results)
 
     async def close(self) -> None:
         """Finish pending calls of `accept`, `release` and `reject`, return all other messages to the queue, and
@@ -241,6 +249,7 @@ class QueueConsumer(Generic[V, K]):
         check_loop(self._loop)
         self.stop()
         self._is_closed = True
+        self._state.end_loan()
         try:
             if self._stream is not None:
                 try:
@@ -300,17 +309,23 @@ class QueueConsumer(Generic[V, K]):
         return None
 
     async def _next(self) -> QueueMessage[V, K] | None:
+        while (message := await self._take()) is not None:
+            if (decoded := self._decoded(message)) is not None:
+                return decoded
+        return None
+
+    async def _take(self) -> QueueMessage | None:
+        """Wait for the next message, and return it as it has arrived. Returns None when the consumer has stopped."""
         stream = self._checked_stream()
         if not self._state.is_wanted:
             self._state.is_wanted = True
             stream.wake()
-        while not self._is_closed and not self._state.is_drained:
+        while not self._is_closed:
+            if (message := self._state.take()) is not None or self._state.is_drained:
+                return message
             if stream.failure is not None:
                 self._checked_stream()  # raises it
-            if (message := self._state.take()) is None:
-                await self._change()
-            elif (decoded := self._decoded(message)) is not None:
-                return decoded
+            await self._change()
         return None
 
     async def accept(self, message: QueueMessage[Any, Any]) -> bool:
@@ -320,10 +335,16 @@ class QueueConsumer(Generic[V, K]):
         happens, for example, if you held the message so long that the queue took it back, or if no node has responded
         for 20 seconds. The message may then be redelivered. Settling a message twice raises ValueError.
         """
-        return await self._accept_nowait(message) is None
+        return await self._settle(message, _ACCEPT) is None
 
-    def _accept_nowait(self, message: QueueMessage[Any, Any]) -> SettlementResult:
-        return self._settle(message, _ACCEPT)
+    def accept_nowait(self, message: QueueMessage[Any, Any]) -> None:
+        """Mark a message as processed, without waiting until the cluster has stored this outcome.
+
+        With a `credit` of 100, this is many times as fast as `accept`, because many outcomes share one write. A message
+        counts toward `credit` until its outcome is stored, so a crash repeats at most that many messages. An outcome
+        that the cluster does not confirm is logged.
+        """
+        self._settle_nowait(message, _ACCEPT)
 
     async def release(
         self, message: QueueMessage[Any, Any], *, delay: float | timedelta | None = None, reason: str = ""
@@ -347,25 +368,38 @@ class QueueConsumer(Generic[V, K]):
         return await self._settle(message, Disposition(pb.OUTCOME_REJECT, None, _short(reason))) is None
 
     def _settle(self, message: QueueMessage[Any, Any], verdict: Disposition) -> SettlementResult:
+        self._open_stream()
+        return self._send_verdict(self._claim(message), verdict)
+
+    def _settle_nowait(self, message: QueueMessage[Any, Any], verdict: Disposition) -> None:
+        self._settle(message, verdict)
+
+    def _claim(self, message: QueueMessage[Any, Any]) -> MessageLock:
         if not isinstance(message, QueueMessage):
             raise TypeError(f"expected a QueueMessage of this consumer, not {type(message).__name__}")
-        stream = self._open_stream()
-        result: SettlementResult = asyncio.get_running_loop().create_future()
-        self._state.settle(message.id, verdict, result)
-        stream.reopen_if_cancelled()
+        return self._state.claim(message.id)
+
+    def _send_verdict(self, lock: MessageLock, verdict: Disposition) -> SettlementResult:
+        assert self._stream is not None and self._loop is not None
+        result: SettlementResult = self._loop.create_future()
+        self._state.settle(lock, verdict, result)
+        self._stream.reopen_if_cancelled()
         if self._state.joined is None:
             self._on_change()
-        stream.wake()
+        self._stream.wake()
         return result
 
     def _decoded(self, message: QueueMessage[Any, Any]) -> QueueMessage[V, K] | None:
+        """Apply the deserializers. If they fail, reject the message and return None."""
+        if not (self._of_key or self._of_value):
+            return message
         try:
-            decoded = self._decode(record := ConsumerRecord(*message[:7]))
-            return message if decoded is record else QueueMessage(*decoded, *message[7:])
+            decoded = deserialized(ConsumerRecord._make(message[:7]), self._of_key, self._of_value)
         except DeserializationError as error:
             log.error("%s, so it is a dead letter", error.message)
-            self._settle(message, Disposition(pb.OUTCOME_REJECT, None, _short(error.message)))
+            self._settle_nowait(message, Disposition(pb.OUTCOME_REJECT, None, _short(error.message)))
             return None
+        return QueueMessage._make(decoded + message[7:])
 
     async def _change(self) -> None:
         self._changed.clear()

@@ -13,9 +13,11 @@ import logging
 import secrets
 from collections import deque
 from dataclasses import dataclass
+from itertools import islice
 from typing import NamedTuple, TypeAlias
 
 from odradek.client.consumer.decoding import decode_consumed
+from odradek.client.consumer.loan import LOAN_MAX, Loan
 from odradek.client.errors import OdradekError, from_proto
 from odradek.client.records import QueueMessage
 from odradek.client.runtime.event_loop import steady_ms
@@ -37,9 +39,11 @@ class Disposition(NamedTuple):
 
 
 @dataclass(slots=True, eq=False)
-class _Lock:
+class MessageLock:
     """A message from its delivery until its settlement has a result."""
 
+    id: int
+    """The id that the program knows."""
     number: int
     """Its id in the current stream."""
     receipt: bytes
@@ -48,10 +52,15 @@ class _Lock:
     offset: int
     size: int
     delivered_ms: int
+    is_taken: bool = False
     is_lost: bool = False
     is_accept_sent: bool = False
     verdict: Disposition | None = None
     result: SettlementResult | None = None
+
+    @property
+    def is_in_progress(self) -> bool:
+        return self.is_taken and self.verdict is None
 
     def end(self, cause: OdradekError | str | None) -> None:
         if self.result is not None and not self.result.done():
@@ -80,28 +89,48 @@ class QueueConsumerState:
         self._stream_number = 0
         self._last_id = secrets.randbits(62)
         """The program's ids go on from here, and so differ from those of other consumers."""
-        self._locks: dict[int, _Lock] = {}
+        self._locks: dict[int, MessageLock] = {}
         """By their numbers, in the order of their deliveries. Lost ones are left out."""
-        self._arrived: deque[tuple[QueueMessage, _Lock]] = deque()
-        self._held: dict[int, _Lock] = {}
-        """What the program has taken and not settled, by its ids."""
+        self._arrived: deque[tuple[QueueMessage, MessageLock]] = deque()
+        self.loan: Loan[QueueMessage] = Loan()
+        self._unclaimed: dict[int, MessageLock] = {}
+        """The messages that the program can still settle, by its ids."""
         self._lost_count = 0
-        self._unsent: list[_Lock] = []
+        """The lost messages that the program has taken and not settled."""
+        self._unsent: list[MessageLock] = []
 
     def set_credit(self, credit: int) -> None:
         self._credit = credit
 
     def take(self) -> QueueMessage | None:
+        self.end_loan()
         if not self._arrived or self.joined is None:  # without a node, another worker may have it by now
             return None
+        return self._hand_out()
+
+    def _hand_out(self) -> QueueMessage:
         message, lock = self._arrived.popleft()
-        self._held[message.id] = lock
+        lock.is_taken = True
         return message
 
-    def settle(self, message_id: int, verdict: Disposition, result: SettlementResult) -> None:
-        """Queue a settlement. `result` gets None when it is stored, else the cause. Raises ValueError."""
-        if (lock := self._held.pop(message_id, None)) is None:
+    def lend(self) -> None:
+        """Offer the next messages in `loan`, after `take` has returned one."""
+        assert self.joined is not None, "messages are lent without a node"
+        self.loan.begin([message for message, _ in islice(self._arrived, LOAN_MAX)])
+
+    def end_loan(self) -> None:
+        if self.loan.uncounted:
+            for _ in range(self.loan.end()):
+                self._hand_out()
+
+    def claim(self, message_id: int) -> MessageLock:
+        """Return a message's lock for `settle`, and raise ValueError the second time. Any thread may call this."""
+        if (lock := self._unclaimed.pop(message_id, None)) is None:
             raise ValueError("this message is settled already, or is from another consumer")
+        return lock
+
+    def settle(self, lock: MessageLock, verdict: Disposition, result: SettlementResult) -> None:
+        """Queue a settlement. `result` gets None when it is stored, else the cause."""
         lock.verdict, lock.result = verdict, result
         if lock.is_lost:
             self._lost_count -= 1
@@ -178,9 +207,9 @@ class QueueConsumerState:
             request.settlements.add(ids=ids, outcome=outcome, delay_ms=delay_ms, reason=reason)
         self._unsent.clear()
         if is_last:
-            request.last_seen_id = max(
-                (one.number for one in self._held.values() if not one.is_lost), default=0
-            )
+            self.end_loan()
+            in_progress = (one.number for one in self._locks.values() if one.is_in_progress)
+            request.last_seen_id = max(in_progress, default=0)
         return [request]
 
     def on_response(self, response: pb.ReceiveResponse) -> None:
@@ -200,14 +229,16 @@ class QueueConsumerState:
             receipt, count, now_ms = delivery.receipt, delivery.delivery_count, steady_ms()
             for number, record in enumerate(records, delivery.first_id):
                 size = len(record.value or b"")
-                lock = self._locks[number] = _Lock(number, receipt, *record[:3], size, now_ms)
                 self._last_id += 1
-                self._arrived.append((QueueMessage(*record, count, self._last_id), lock))
+                lock = MessageLock(self._last_id, number, receipt, *record[:3], size, now_ms)
+                self._locks[number] = self._unclaimed[lock.id] = lock
+                self._arrived.append((QueueMessage._make((*record, count, lock.id)), lock))
         if response.HasField("credit"):
             self._confirmed_credit = max(response.credit, self._sent_credit)
 
     def on_disconnected(self, error: OdradekError | None = None) -> bool:
         """Forget the stream. The next one resumes its messages."""
+        self.end_loan()
         self.joined = None
         return False
 
@@ -216,6 +247,9 @@ class QueueConsumerState:
         for lock in map(self._locks.pop, numbers):
             lock.is_lost = True
             lock.end("the stream has ended before the result came")
+            if lock.is_in_progress:
+                self._lost_count += 1
+            elif not lock.is_taken:
+                self._unclaimed.pop(lock.id, None)
         self._arrived = deque(one for one in self._arrived if not one[1].is_lost)
-        self._lost_count = sum(lock.is_lost for lock in self._held.values())
         self._unsent = [lock for lock in self._locks.values() if lock.verdict and not lock.is_accept_sent]

@@ -127,7 +127,6 @@ class QueueLane:
                             self._adopt(joined := now)
                         group.create_task(self._work(consumer, message))
                     telling.cancel()
-                await consumer._flush()
         except BaseExceptionGroup as failed:
             raise first_of(failed) from None
 
@@ -192,7 +191,7 @@ class QueueLane:
         async with self._attempts.slots:
             failure = await self._attempts.make(record, failed, self._retry)
         if failure is None:
-            consumer._accept_nowait(message)
+            consumer.accept_nowait(message)
             return
         error, delay_ms = failure
         if delay_ms is None:
