@@ -1,9 +1,10 @@
-"""What receives the results of records: a future for one record, or the parts of a list that share one future."""
+"""What receives the results of records: a future for one record, or the parts of a list."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import cached_property
+from itertools import count, repeat
 from typing import Any, Protocol, TypeAlias
 
 from odradek.client.errors import SendFailedError
@@ -23,6 +24,15 @@ Written: TypeAlias = tuple[str, int, int, int]
 """Where records are: topic, partition, the first offset and the time of the log. Each of the last two may be -1."""
 
 
+def _metadata_of(indexes: Sequence[int], written: Written, timestamps: list[int]) -> Iterator[RecordMetadata]:
+    """Return the metadata of the records with these indexes in a list, which were written together."""
+    topic, partition, first_offset, log_append_time_ms = written
+    offsets = repeat(-1) if first_offset < 0 else count(first_offset)
+    times = map(timestamps.__getitem__, indexes) if log_append_time_ms < 0 else repeat(log_append_time_ms)
+    rows = zip(repeat(topic, len(indexes)), repeat(partition), offsets, times)
+    return map(tuple.__new__, repeat(RecordMetadata), rows)  # without the Python of its constructor
+
+
 class ListResult(Sequence[RecordMetadata]):
     """The `RecordMetadata` of each record of a `send_many`. They are made at first use: most programs need none."""
 
@@ -32,13 +42,9 @@ class ListResult(Sequence[RecordMetadata]):
 
     @cached_property
     def by_index(self) -> dict[int, RecordMetadata]:
-        found = {}
-        for indexes, (topic, partition, offset, log_append_time_ms) in self.parts:
-            for delta, index in enumerate(indexes):
-                timestamp = self._timestamps[index] if log_append_time_ms < 0 else log_append_time_ms
-                found[index] = RecordMetadata(
-                    topic, partition, -1 if offset < 0 else offset + delta, timestamp
-                )
+        found: dict[int, RecordMetadata] = {}
+        for indexes, written in self.parts:
+            found.update(zip(indexes, _metadata_of(indexes, written, self._timestamps), strict=True))
         return dict(sorted(found.items()))
 
     @cached_property
@@ -58,31 +64,56 @@ class ListResult(Sequence[RecordMetadata]):
         return repr(self._listed)
 
 
-class _ListDelivery:
-    """Collects the results of one list. The last of them completes the future."""
+class _OneFuture:
+    """Collects the results of a `send_many`. The last of them completes its future."""
 
     def __init__(self, future: Promise, timestamps: list[int]) -> None:
         self._future = future
         self._left = len(timestamps)
-        self.written = ListResult(timestamps)
-        self.failed: dict[int, BaseException] = {}
+        self._written = ListResult(timestamps)
+        self._failed: dict[int, BaseException] = {}
+        self._count(0)  # an empty list is finished
 
-    def count(self, finished: int) -> None:
+    def succeed(self, indexes: Sequence[int], written: Written) -> None:
+        self._written.parts.append((indexes, written))
+        self._count(len(indexes))
+
+    def fail(self, indexes: Sequence[int], error: BaseException) -> None:
+        self._failed.update(dict.fromkeys(indexes, error))
+        self._count(len(indexes))
+
+    def _count(self, finished: int) -> None:
         self._left -= finished
         if self._left or self._future.done():
             return
-        if self.failed:
-            self._future.set_exception(SendFailedError(self.failed, self.written.by_index))
+        if self._failed:
+            self._future.set_exception(SendFailedError(self._failed, self._written.by_index))
         else:
-            self._future.set_result(self.written)
+            self._future.set_result(self._written)
+
+
+class _OwnFutures:
+    """Passes on the results of a list that was made of single records. Their futures cannot be cancelled."""
+
+    def __init__(self, futures: Sequence[Promise], timestamps: list[int]) -> None:
+        self._futures = futures
+        self._timestamps = timestamps
+
+    def succeed(self, indexes: Sequence[int], written: Written) -> None:
+        for index, metadata in zip(indexes, _metadata_of(indexes, written, self._timestamps), strict=True):
+            self._futures[index].set_result(metadata)
+
+    def fail(self, indexes: Sequence[int], error: BaseException) -> None:
+        for index in indexes:
+            self._futures[index].set_exception(error)
 
 
 class ListPart:
-    """The promise of those records of a `send_many` that succeed or fail together, such as those of one batch."""
+    """The promise of those records of a list that succeed or fail together, such as those of one batch."""
 
     __slots__ = ("_delivery", "indexes")
 
-    def __init__(self, delivery: _ListDelivery, indexes: Sequence[int]) -> None:
+    def __init__(self, delivery: _OneFuture | _OwnFutures, indexes: Sequence[int]) -> None:
         self._delivery = delivery
         self.indexes = indexes
         """The indexes of these records in the list. Empty when they have their result."""
@@ -90,9 +121,12 @@ class ListPart:
     @classmethod
     def whole(cls, future: Promise, listed: EntryList) -> ListPart:
         """Return the promise of all records of a list."""
-        delivery = _ListDelivery(future, [entry[0] for entry in listed.entries])
-        delivery.count(0)  # an empty list is finished
-        return cls(delivery, range(len(listed.entries)))
+        return cls(_OneFuture(future, [entry[0] for entry in listed.entries]), range(len(listed.entries)))
+
+    @classmethod
+    def of_each(cls, futures: Sequence[Promise], listed: EntryList) -> ListPart:
+        """Return the promise of all records of a list, each of which has its own future."""
+        return cls(_OwnFutures(futures, [entry[0] for entry in listed.entries]), range(len(futures)))
 
     def part(self, indexes: Sequence[int]) -> ListPart:
         """Return a promise that takes over some of these records."""
@@ -103,10 +137,8 @@ class ListPart:
 
     def set_result(self, result: Written, /) -> None:
         indexes, self.indexes = self.indexes, ()
-        self._delivery.written.parts.append((indexes, result))
-        self._delivery.count(len(indexes))
+        self._delivery.succeed(indexes, result)
 
     def set_exception(self, exception: BaseException, /) -> None:
         indexes, self.indexes = self.indexes, ()
-        self._delivery.failed.update(dict.fromkeys(indexes, exception))
-        self._delivery.count(len(indexes))
+        self._delivery.fail(indexes, exception)

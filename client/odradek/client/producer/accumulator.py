@@ -2,8 +2,8 @@
 
 It does no I/O, and `now_ms` comes from one monotonic clock. A record of an unknown topic waits outside of any batch.
 Records without a key stay with one partition until its batch is sent or full (KIP-480). A batch is sent when it is
-full, has waited for `linger_ms`, or when a caller flushes or waits for room. At most one batch per partition and
-`MAX_CALLS_PER_NODE` calls per node are in flight, so that a busy node gets fewer and larger calls.
+full, has waited for `linger_ms`, or when a caller flushes, or waits for a record or for room. At most one batch per
+partition and `MAX_CALLS_PER_NODE` calls per node are in flight, so that a busy node gets fewer and larger calls.
 
 In a transaction the first record that fails also fails all others, and a partition never gets a new producer id.
 """
@@ -106,6 +106,8 @@ class RecordAccumulator:
         self.freed_bytes = 0
         self.is_buffer_exhausted = False
         """A caller waits for room in the buffer, so batches do not linger."""
+        self.awaited_ms = -1
+        """When a caller has last begun to wait for its record. Batches from before then do not linger."""
         self.wants_identity = False
         self.has_written = False
         """A batch of the transaction is acknowledged."""
@@ -361,7 +363,8 @@ class RecordAccumulator:
     def _is_ready(self, queue: PartitionQueue, now_ms: int) -> bool:
         if queue.closed or queue.open is None:
             return bool(queue.closed)
-        return self.is_buffer_exhausted or queue.open.created_ms + self._limits.linger_ms <= now_ms
+        has_lingered = queue.open.created_ms + self._limits.linger_ms <= now_ms
+        return has_lingered or self.is_buffer_exhausted or queue.open.created_ms <= self.awaited_ms
 
     def _has_identity(self, queue: PartitionQueue) -> bool:
         if not self._limits.is_idempotent or queue.identity is not None or self._identity is not None:

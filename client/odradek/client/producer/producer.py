@@ -117,7 +117,8 @@ class Producer(Generic[V, K]):
 
     * `acks` ("all"): a write succeeds when every in-sync replica has the record on disk. With "leader", only the
       partition's leader must have the record, so a failure of that node can lose it.
-    * `linger_ms` (5): how long the producer waits for more records before it sends a batch.
+    * `linger_ms` (5): how long the producer waits for more records before it sends a batch. `publish` and `flush`
+      end this wait.
     * `batch_bytes` (512 KiB): the uncompressed size at which the producer sends a batch without waiting.
     * `compression` ("none"): how batches are compressed: "gzip", "snappy", "lz4" or "zstd".
     * `idempotent` (True): the producer's retries neither duplicate records nor reorder them within a partition.
@@ -363,6 +364,12 @@ class Producer(Generic[V, K]):
         elif now_ms >= self._turn_ends_ms:
             self._turn_ends_ms = await let_others_run()
 
+    def _stop_lingering(self) -> None:
+        """Send the buffered records as soon as possible. Those that come meanwhile share the next batch."""
+        self._accumulator.awaited_ms = monotonic_ns() // 1_000_000
+        if self._sender is not None:
+            self._sender.wake()
+
     def _has_room(self, size: int) -> bool:
         buffered = self._taken_bytes - self._accumulator.freed_bytes
         return buffered + size <= self._max_buffered_bytes or not buffered
@@ -393,12 +400,12 @@ class Producer(Generic[V, K]):
         timestamp_ms: int | None = None,
         **options: Unpack[QueueOptions],
     ) -> RecordMetadata:
-        """Send one record, and wait until the cluster has stored it. See `send` for the arguments and errors."""
-        return await (
-            await self.send(
-                topic, value, key, headers=headers, partition=partition, timestamp_ms=timestamp_ms, **options
-            )
+        """Send one record now, and wait until the cluster has stored it. See `send` for the arguments and errors."""
+        delivery = await self.send(
+            topic, value, key, headers=headers, partition=partition, timestamp_ms=timestamp_ms, **options
         )
+        self._stop_lingering()
+        return await delivery
 
     @asynccontextmanager
     async def transaction(self, consumer: Consumer[Any, Any] | None = None) -> AsyncIterator[None]:

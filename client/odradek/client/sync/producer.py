@@ -7,94 +7,34 @@ bulk, because a thread switch for each record would cost more than all other wor
 from __future__ import annotations
 
 import asyncio
-import logging
 import sys
-import threading
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, Final, Generic, TypeVar, Unpack
+from itertools import groupby
+from operator import itemgetter
+from typing import Any, Final, Generic, TypeAlias, Unpack
 
 from odradek.client import tracing
 from odradek.client.errors import ClosedError
+from odradek.client.outgoing.encoding import Entry, EntryList
 from odradek.client.outgoing.promises import ListPart, Promise
 from odradek.client.outgoing.record_checks import Checked, CheckedList, HeadersOfList
 from odradek.client.producer import producer
 from odradek.client.queue_options import CheckedOptions, QueueOptions, checked_options
 from odradek.client.records import HeadersLike, K, RecordMetadata, V
-from odradek.client.runtime.forking import check_not_inherited
 from odradek.client.sync.background import BackgroundLoop, BlockingClient
 from odradek.client.sync.consumer import Consumer
-from odradek.common.windows import LONGEST_WAIT_S
+from odradek.client.sync.delivery import AwaitedDelivery, Delivery, FailureLog
+from odradek.proto.kafka.partitioner import partition_for
 
 QUEUE_BYTES: Final = 128 * 1024
 """After so many bytes, `send` waits until the queue has moved into the buffer of the producer."""
 
-T = TypeVar("T")
-
-log = logging.getLogger(__name__)
-
-
-class _Delivery(Future[T]):
-    """The future that the synchronous producer returns for a record or a list.
-
-    Threads wait on a separate lock, because Ctrl-C or a signal handler can leave the Future's own lock held, which
-    would block the event loop when it completes the future."""
-
-    def __init__(self, report: Callable[[_Delivery[Any]], None] | None) -> None:
-        super().__init__()
-        self.set_running_or_notify_cancel()  # a delivery cannot be cancelled
-        self._report = report
-        self.is_retrieved = False
-        self._pending = threading.Lock()
-        self._pending.acquire()
-        super().add_done_callback(_Delivery._on_done)  # type: ignore[arg-type]
-
-    def _on_done(self) -> None:
-        if self._report is not None:
-            self._report(self)
-        self._pending.release()
-
-    def _wait(self, timeout: float | None) -> None:
-        if not self.done():
-            check_not_inherited()
-            if timeout is None:
-                while not self._pending.acquire(timeout=LONGEST_WAIT_S or -1):
-                    pass
-            elif not self._pending.acquire(timeout=max(0, timeout)):
-                raise TimeoutError(
-                    f"the record was not acknowledged within {timeout} s, and is still being sent"
-                )
-            self._pending.release()
-
-    def done(self) -> bool:
-        return self._state == "FINISHED"
-
-    def exception(self, timeout: float | None = None) -> BaseException | None:
-        self.is_retrieved = True  # before the wait, or another thread's `flush` could raise the error too
-        try:
-            self._wait(timeout)
-        except BaseException:
-            self.is_retrieved = False
-            raise
-        return self._exception
-
-    def result(self, timeout: float | None = None) -> T:
-        if (error := self.exception(timeout)) is not None:
-            raise error
-        assert self._result is not None
-        return self._result
-
-    def add_done_callback(self, fn: Callable[[Future[T]], object]) -> None:
-        def guarded(future: Future[T]) -> None:
-            try:
-                fn(future)
-            except SystemExit as error:  # Future only logs an Exception; this one would stop the event loop
-                raise RuntimeError("the callback of a delivery cannot exit the program") from error
-
-        super().add_done_callback(guarded)
+_Queued: TypeAlias = tuple[str, int | None, Entry | EntryList, int, Promise]
+"""A checked record or list, with its promise."""
 
 
 class _QueueProducer(producer.Producer[Any, Any]):
@@ -102,33 +42,40 @@ class _QueueProducer(producer.Producer[Any, Any]):
 
     def __init__(self, bootstrap: str | None, settings: producer.ProducerSettings[Any, Any]) -> None:
         super().__init__(bootstrap, **settings)
-        self._queue: deque[tuple[Checked | CheckedList, Promise]] = deque()
+        self._queue: deque[_Queued] = deque()
         self._draining = asyncio.Lock()
         self._drains: set[asyncio.Task[None]] = set()
         self._is_drain_due = False
-        self._reported = ""
+        self.failures = FailureLog(self._unretrieved)
         self.queued_bytes = 0
         """The size of the queued records. It is an estimate, because threads add to it without a lock."""
 
     def put(
-        self, background: BackgroundLoop, options: QueueOptions, *arguments: Any, is_reported: bool
-    ) -> Future[RecordMetadata]:
+        self,
+        background: BackgroundLoop,
+        future: Delivery[RecordMetadata],
+        options: QueueOptions,
+        topic: str,
+        value: Any,
+        key: Any,
+        headers: HeadersLike,
+        partition: int | None,
+        timestamp_ms: int | None,
+    ) -> None:
         self._check_may_send()
-        future: Future[RecordMetadata] = _Delivery(self._report if is_reported else None)
         chosen = checked_options(options) if options else None
-        record = self._check(*arguments, options=chosen)
+        record = self._check(topic, value, key, headers, partition, timestamp_ms, options=chosen)
         if tracing.API in sys.modules and tracing.is_on():
             with self._span_of(record, future) as span:
                 self._enqueue(background, span.record, chosen, span)
         else:
             self._enqueue(background, record, chosen, future)
-        return future
 
     def put_many(
         self, background: BackgroundLoop, options: QueueOptions, *arguments: Any
     ) -> Future[Sequence[RecordMetadata]]:
         self._check_may_send()
-        future: Future[Sequence[RecordMetadata]] = _Delivery(self._report)
+        future: Future[Sequence[RecordMetadata]] = Delivery(self.failures)
         chosen = checked_options(options) if options else None
         listed = self._check_many(*arguments, options=chosen)
         if tracing.is_on():
@@ -151,11 +98,12 @@ class _QueueProducer(producer.Producer[Any, Any]):
         options: CheckedOptions | None,
         promise: Promise,
     ) -> None:
-        if options is not None and not self._queues.allow(record[0], options):
-            background.run(partial(self._check_queue, record[0], options))
+        topic, partition, content, size = record
+        if options is not None and not self._queues.allow(topic, options):
+            background.run(partial(self._check_queue, topic, options))
             self._check_may_send()
-        self._queue.append((record, promise))
-        self.queued_bytes += record[-1]
+        self._queue.append((topic, partition, content, size, promise))
+        self.queued_bytes += size
         if not self._is_drain_due:
             try:
                 self._is_drain_due = True
@@ -164,22 +112,38 @@ class _QueueProducer(producer.Producer[Any, Any]):
                 self._is_drain_due = False
                 raise
 
-    def drain(self) -> asyncio.Future[None]:
+    def drain(self, is_awaited: bool = False) -> asyncio.Future[None]:
         """Move the queued records into the producer's buffer. This survives cancellation, so no record is dropped."""
-        task = asyncio.create_task(self._drain())
+        task = asyncio.create_task(self._drain(is_awaited))
         self._drains.add(task)
         task.add_done_callback(self._drains.discard)
         return asyncio.shield(task)
 
-    async def _drain(self) -> None:
+    async def _drain(self, is_awaited: bool) -> None:
         async with self._draining:
             self._is_drain_due, self.queued_bytes = False, 0
-            for _ in range(len(self._queue)):
-                record, future = self._queue.popleft()
+            queued = [self._queue.popleft() for _ in range(len(self._queue))]
+            for record, future in self._in_lists(queued):
                 try:
                     await self._buffer(record, future)
-                except Exception as error:  # fail this record, and continue with the others
+                except Exception as error:  # fail this record or list, and continue with the others
                     future.set_exception(error)
+            if is_awaited:
+                self._stop_lingering()
+
+    def _in_lists(self, queued: list[_Queued]) -> Iterator[tuple[Checked | CheckedList, Promise]]:
+        """Combine neighbouring records that name the same topic and partition. A list costs far less to batch."""
+        # A program's partitioner may raise for one record, which has to fail alone.
+        may_combine = self._settings.partitioner is partition_for
+        for (topic, partition), neighbours in groupby(queued, itemgetter(0, 1)):
+            run = list(neighbours)
+            contents, sizes, futures = (list(map(itemgetter(column), run)) for column in (2, 3, 4))
+            if may_combine and len(contents) > 1 and EntryList not in map(type, contents):
+                listed = EntryList(contents, sizes)
+                yield (topic, partition, listed, sum(sizes)), ListPart.of_each(futures, listed)
+            else:
+                for content, size, future in zip(contents, sizes, futures, strict=True):
+                    yield (topic, partition, content, size), future
 
     async def _flush(self) -> None:
         await self.drain()
@@ -203,16 +167,6 @@ class _QueueProducer(producer.Producer[Any, Any]):
             await super()._close(timeout_ms)
         finally:
             await self.drain()  # fails the records that are left
-
-    def _report(self, delivery: _Delivery[Any]) -> None:
-        """Note a failed delivery for `flush` and `close`. Log it too, but not the same error twice in a row."""
-        error = delivery._exception
-        if error is not None and self._unretrieved is not None:
-            self._unretrieved.add(delivery)
-        text = str(error or "")
-        if text and text != self._reported:
-            log.warning("records were not delivered: %s", text)
-        self._reported = text
 
 
 class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
@@ -248,9 +202,9 @@ class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
         not retrieve that error, `flush` or `close` raises it.
         """
         background = self._with_room()
-        return self._client.put(
-            background, options, topic, value, key, headers, partition, timestamp_ms, is_reported=True
-        )
+        future: Delivery[RecordMetadata] = Delivery(self._client.failures)
+        self._client.put(background, future, options, topic, value, key, headers, partition, timestamp_ms)
+        return future
 
     def send_many(
         self,
@@ -287,12 +241,13 @@ class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
         timestamp_ms: int | None = None,
         **options: Unpack[QueueOptions],
     ) -> RecordMetadata:
-        """Send a record and wait until it is acknowledged. Raises the errors of `send` and of its future."""
+        """Send a record now, and wait until it is acknowledged. Raises the errors of `send` and of its future."""
         background = self._started()
         background.check_may_wait()
-        return self._client.put(
-            background, options, topic, value, key, headers, partition, timestamp_ms, is_reported=False
-        ).result()
+        future: Delivery[RecordMetadata] = AwaitedDelivery(self._client.failures)
+        self._client.put(background, future, options, topic, value, key, headers, partition, timestamp_ms)
+        background.loop.call_soon_threadsafe(self._client.drain, True)
+        return future.result()
 
     @contextmanager
     def transaction(self, consumer: Consumer[Any, Any] | None = None) -> Iterator[None]:

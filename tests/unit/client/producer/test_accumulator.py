@@ -92,6 +92,15 @@ def test_a_batch_lingers():
     assert len(producing.one(1).entries) == 1
 
 
+def test_only_batches_from_before_an_awaited_record_stop_lingering():
+    producing = Producing()
+    producing.send(0)
+    producing.core.awaited_ms = producing.now_ms
+    producing.now_ms += 1
+    producing.send(1)
+    assert producing.one(0).queue.partition == 0
+
+
 def test_a_full_batch_does_not_linger():
     producing = Producing(batch_bytes=200)
     for _ in range(15):

@@ -437,3 +437,15 @@ async def test_a_loop_of_sends_lets_its_batches_leave():
         while len(log.requests) < 2:
             await producer.send("t", b"")
             assert producer.buffered_bytes < 1 << 23
+
+
+async def test_publish_does_not_linger_and_concurrent_calls_share_a_batch():
+    async with (
+        Broker() as broker,
+        broker.producer(linger_ms=3_600_000, delivery_timeout_ms=10_000) as producer,
+    ):
+        await producer.publish("t", b"first")
+        start, calls = producer._sender._start, []
+        producer._sender._start = lambda call, now_ms: calls.append(call) or start(call, now_ms)
+        await asyncio.gather(*(producer.publish("t", b"") for _ in range(50)))
+        assert len(calls) <= 2

@@ -70,6 +70,31 @@ def test_wrong_records_fail_alone_and_are_logged(broker, caplog):
     assert "not delivered: INVALID_TIMESTAMP" in caplog.text
 
 
+def test_publish_does_not_linger_and_takes_earlier_records_along(broker):
+    with broker.producer(linger_ms=3_600_000, delivery_timeout_ms=10_000) as producer:
+        for first in 0, 2:  # before and after the topic is known
+            earlier = producer.send("t", b"")
+            assert producer.publish("t", b"").offset == first + 1
+            assert earlier.result(0).offset == first
+
+
+def test_records_that_are_batched_together_get_their_own_results(broker):
+    broker.create_topic("wide", partitions=3)
+    with broker.producer(batch_bytes=500) as producer:
+        sent = [
+            producer.send("wide", b"%d" % n, b"%d" % n if n % 5 else None, timestamp_ms=n) for n in range(200)
+        ]
+    stored = {int(one.value): tuple(one[:4]) for one in broker.records("wide")}
+    assert dict(enumerate(future.result(0) for future in sent)) == stored
+
+
+def test_a_partitioner_that_raises_fails_only_that_record(broker):
+    with broker.producer(partitioner=lambda key, _: 0 // int(key)) as producer:
+        sent = [producer.send("t", b"", b"%d" % key) for key in (1, 0, 2)]
+        producer._run(lambda client: client._flush())
+        assert [type(future.exception(0)) for future in sent] == [type(None), ZeroDivisionError, type(None)]
+
+
 def test_send_waits_while_the_buffer_is_full_and_close_ends_every_future(broker):
     broker.faults.fail("LogService/Produce", error="NOT_ENOUGH_REPLICAS")
     producer, sent = broker.producer(max_buffered_bytes=100_000), []
@@ -95,12 +120,11 @@ def test_a_callback_that_would_block_the_client_is_refused(broker, caplog):
     assert len(broker.records("t")) == 1
 
 
-def test_the_user_of_a_future_cannot_stop_the_loop(broker, caplog, monkeypatch):
+def test_the_user_of_a_future_cannot_stop_the_loop(broker, caplog):
     with broker.producer(linger_ms=60_000) as producer:
         future = producer.send("t", b"")
         future.add_done_callback(sys.exit)
-        with monkeypatch.context() as patch, pytest.raises(TimeoutError):
-            patch.setattr(future, "_condition", None)  # the lock that an interrupt could leave held
+        with pytest.raises(TimeoutError):
             future.result(0.01)
         producer.flush()
         assert future.result().offset == 0 and "cannot exit the program" in caplog.text
