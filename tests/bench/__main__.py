@@ -15,6 +15,7 @@ OTHERS = {
     "machines": "machine_faults",
     "scale": "scale.suite",
     "tiers": "tiers.suite",
+    "interfaces": "interfaces.suite",
     "page": "report",
 }
 

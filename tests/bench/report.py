@@ -194,6 +194,18 @@ Odradek puts its uploads off during a burst of writes. A load that lasts gets on
 {facts}
 {tables}
 """
+_INTERFACES = """
+Each row compares one of Odradek's own interfaces with a *peer*: what a program would use in its place. A peer that is a
+client uses the same Odradek node. *A script* is a few lines of Python with confluent-kafka and its serializers.
+
+A figure is the CPU time for one of the records or calls that its row counts, so less is better. Only the wait for a
+`publish` is elapsed time. The smaller size shows the fixed costs, such as connecting or starting a process. Figures are
+medians of {rounds} alternating rounds. The [method](benchmark-method.md#the-client-the-command-and-the-apis) has the
+loads.
+
+{facts}
+{tables}
+"""
 OWN_SECTIONS = {
     "amqp": ("\n## AMQP and Celery\n", _AMQP, amqp.SCENARIOS),
     "many": ("\n## Many queues\n", _MANY, many_queues.SCENARIOS),
@@ -207,6 +219,7 @@ OWN_SECTIONS = {
     "standby": ("\n## Backups and a standby\n", _STANDBY, ()),
     "scale": ("\n## More cores and more brokers\n", _SCALE, ()),
     "tiers": ("\n## Tiered storage\n", _TIERS, ()),
+    "interfaces": ("\n## The client, the command and the APIs\n", _INTERFACES, ()),
 }
 """By name, in the order of the page: the heading, the text and the scenarios."""
 
@@ -286,7 +299,7 @@ def table(header, rows, aligned=True):
     columns = []
     for name, *cells in zip(header, *rows):
         if any(cells):
-            is_text = name in ("What", "unit", "targets reached")
+            is_text = name in ("What", "unit", "Peer", "targets reached")
             width = max(4, *map(len, (name, *cells))) if aligned else 0
             rule = "-" * max(width, 3) if is_text else "-" * max(width - 1, 3) + ":"
             columns.append([(cell.ljust if is_text else cell.rjust)(width) for cell in (name, rule, *cells)])

@@ -218,7 +218,7 @@ def _find_tools(suite, options):
 
 
 @contextlib.contextmanager
-def started(scenario, options):
+def started(scenario, options, folder=CACHE / "bench" / "nodes"):
     """The stages of a scenario by column. Their data is on the disk of the repository, never in a tmpfs."""
     rivals = options.systems & _rivals_of([scenario])
     flavours = {column: kind() for column, kind in _QUEUE_RIVALS.items() if column in rivals}
@@ -228,7 +228,7 @@ def started(scenario, options):
         flavours[OTHER] = Checkout(options.beside, options.beside.resolve() / ".venv/bin")
     if rivals & {KAFKA, FLUSHING}:
         flavours[KAFKA] = ApacheKafka("1g" if scenario.nodes == 1 else "512m", alone=scenario.nodes == 1)
-    folder, stages = CACHE / "bench" / "nodes", {}
+    stages = {}
     shutil.rmtree(folder, ignore_errors=True)
     with contextlib.ExitStack() as held:
         held.callback(shutil.rmtree, folder, ignore_errors=True)
