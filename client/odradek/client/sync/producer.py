@@ -107,17 +107,20 @@ class _QueueProducer(producer.Producer[Any, Any]):
         if not self._is_drain_due:
             try:
                 self._is_drain_due = True
-                background.loop.call_soon_threadsafe(self.drain)
+                background.loop.call_soon_threadsafe(self.start_drain)
             except BaseException:  # Ctrl-C
                 self._is_drain_due = False
                 raise
 
-    def drain(self, is_awaited: bool = False) -> asyncio.Future[None]:
+    def drain(self) -> asyncio.Future[None]:
         """Move the queued records into the producer's buffer. This survives cancellation, so no record is dropped."""
+        return asyncio.shield(self.start_drain())
+
+    def start_drain(self, *, is_awaited: bool = False) -> asyncio.Task[None]:
         task = asyncio.create_task(self._drain(is_awaited))
         self._drains.add(task)
         task.add_done_callback(self._drains.discard)
-        return asyncio.shield(task)
+        return task
 
     async def _drain(self, is_awaited: bool) -> None:
         async with self._draining:
@@ -135,15 +138,13 @@ class _QueueProducer(producer.Producer[Any, Any]):
         """Combine neighbouring records that name the same topic and partition. A list costs far less to batch."""
         # A program's partitioner may raise for one record, which has to fail alone.
         may_combine = self._settings.partitioner is partition_for
-        for (topic, partition), neighbours in groupby(queued, itemgetter(0, 1)):
+        for _, neighbours in groupby(queued, itemgetter(0, 1)):
             run = list(neighbours)
-            contents, sizes, futures = (list(map(itemgetter(column), run)) for column in (2, 3, 4))
-            if may_combine and len(contents) > 1 and EntryList not in map(type, contents):
-                listed = EntryList(contents, sizes)
-                yield (topic, partition, listed, sum(sizes)), ListPart.of_each(futures, listed)
+            if may_combine and len(run) > 1 and EntryList not in map(type, map(itemgetter(2), run)):
+                yield _as_list(run)
             else:
-                for content, size, future in zip(contents, sizes, futures, strict=True):
-                    yield (topic, partition, content, size), future
+                for topic, partition, content, size, promise in run:
+                    yield (topic, partition, content, size), promise  # type: ignore[misc]
 
     async def _flush(self) -> None:
         await self.drain()
@@ -167,6 +168,13 @@ class _QueueProducer(producer.Producer[Any, Any]):
             await super()._close(timeout_ms)
         finally:
             await self.drain()  # fails the records that are left
+
+
+def _as_list(run: list[_Queued]) -> tuple[CheckedList, ListPart]:
+    topic, partition, *_ = run[0]
+    entries, sizes, promises = (list(map(itemgetter(column), run)) for column in (2, 3, 4))
+    listed = EntryList(entries, sizes)
+    return (topic, partition, listed, sum(sizes)), ListPart.of_each(promises, listed)
 
 
 class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
@@ -246,7 +254,7 @@ class Producer(BlockingClient[_QueueProducer], Generic[V, K]):
         background.check_may_wait()
         future: Delivery[RecordMetadata] = AwaitedDelivery(self._client.failures)
         self._client.put(background, future, options, topic, value, key, headers, partition, timestamp_ms)
-        background.loop.call_soon_threadsafe(self._client.drain, True)
+        background.loop.call_soon_threadsafe(partial(self._client.start_drain, is_awaited=True))
         return future.result()
 
     @contextmanager
