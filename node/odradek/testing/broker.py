@@ -68,6 +68,8 @@ DEFAULTS: Final[Mapping[str, str]] = {
 
 _TURNS_TO_CLOSE: Final = 3
 _CREATE_TIMEOUT_MS: Final = 30_000
+_CREATE_VERSION: Final = 4
+"""Later versions answer with all settings of the topic, which takes longer than to create it."""
 
 
 class Broker:
@@ -127,6 +129,7 @@ class Broker:
         self._aws_port = aws_port
         self._is_aws_port_fixed = aws_port != 0
         self._http_port = 0
+        self._parsed: tuple[dict[str, str], NodeConfig] | None = None
         self._clock = AdvancedClock()
         self._server: AdvancedServer | None = None
         self._interceptor: _FaultInterceptor | None = None
@@ -263,7 +266,7 @@ class Broker:
             ],
         )
         request.topics = [topic]
-        response = await self._running_interceptor().ask(request, 7)
+        response = await self._running_interceptor().ask(request, _CREATE_VERSION)
         outcome = response.topics[0]
         error = ErrorCode(outcome.error_code)
         if error is not ErrorCode.NONE:
@@ -348,6 +351,16 @@ class Broker:
     # -- inside
 
     def _config(self) -> NodeConfig:
+        """Return the node's configuration, which is parsed again only if a port has changed. Raises ValueError."""
+        settings = self._settings()
+        if self._parsed is None or self._parsed[0] != settings:
+            try:
+                self._parsed = settings, NodeConfig(settings)
+            except ConfigError as error:
+                raise ValueError(str(error)) from error
+        return self._parsed[1]
+
+    def _settings(self) -> dict[str, str]:
         only_registry = {  # such a listener loads nothing and sets no timer until its first client
             "odradek.http.listener": f"{HOST}:{self._http_port}",
             "odradek.http.required": "true" if self._http_port else "false",
@@ -378,10 +391,7 @@ class Broker:
         for name in self._given:
             if unknown := note_on_unknown(name):
                 raise ValueError(unknown.replace(" and is ignored", "", 1))
-        try:
-            return NodeConfig(settings)
-        except ConfigError as error:
-            raise ValueError(str(error)) from error
+        return settings
 
     def _ports(self) -> NodePorts:
         ports = memory_ports(self._disk) if self._data is None else directory_ports()
@@ -438,8 +448,6 @@ def settings_as_text(settings: Settings) -> dict[str, str]:
 
 def _import_grpc_listener() -> None:
     """Import the gRPC listener before the node starts. That takes a tenth of a second, once in a process."""
-    import email.parser  # noqa: F401  (for the version in GetCluster)
-
     import odradek.node.api.grpc.server
     import odradek.node.api.grpc.services
     import odradek.testing.grpc_faults  # noqa: F401
