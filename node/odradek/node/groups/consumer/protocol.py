@@ -36,13 +36,14 @@ S = TypeVar("S", bound=SubscribingGroup)
 
 _ASSIGNORS: Final = {"uniform": assign_uniform, "range": assign_range, "simple": assign_simple}
 
-_Selection = tuple[TopicSelector, SelectedTopics] | None
+Selection = tuple[TopicSelector, SelectedTopics] | None
+"""A subscription with its topics, if the group does not know it yet."""
 
 
 class SubscribingProtocol(ModernProtocol[S]):
     """Assigns the partitions of the topics to which members subscribe, for consumer groups and share groups."""
 
-    def _prepare(self, command: GroupHeartbeat, now: MachineContext) -> Steps[_Selection]:
+    def _prepare(self, command: GroupHeartbeat, now: MachineContext) -> Steps[Selection]:
         """Look up the subscription that the member will have, if the group does not know it yet."""
         while True:
             before = self._selector(command)
@@ -70,7 +71,7 @@ class SubscribingProtocol(ModernProtocol[S]):
         group: S,
         member: ModernMember,
         profile: MemberRecord,
-        prepared: _Selection,
+        prepared: Selection,
         now: MachineContext,
     ) -> bool:
         offered = self.settings(group, now).assignors
@@ -146,7 +147,7 @@ class ConsumerProtocol(SubscribingProtocol[ConsumerGroup]):
 
     # Migration
 
-    def _new_group(self, command: GroupHeartbeat, prepared: _Selection, now: MachineContext) -> ConsumerGroup:
+    def _new_group(self, command: GroupHeartbeat, prepared: Selection, now: MachineContext) -> ConsumerGroup:
         old = self._groups.of_type(ClassicGroup, command.group_id)
         if old is None or old.is_empty:
             return self._empty_group(command.group_id, now)

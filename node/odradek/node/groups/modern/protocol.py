@@ -556,10 +556,13 @@ class ModernProtocol(ABC, Generic[G]):
             self._history.begin(group, cause, f"{who(profile)} {reason}", now)
             if member.asked_ms is not None:
                 self._history.waited(group, profile, member.asked_ms, now)
-            self._cancel_timers(profile)
-            group.remove(member)
-            out.records.append(MemberTombstone(group_id=group.group_id, member_id=profile.member_id))
+            self._drop(group, member, out)
         self._raise_epoch(group, now, out)
+
+    def _drop(self, group: G, member: ModernMember, out: Result[object]) -> None:
+        self._cancel_timers(member.profile)
+        group.remove(member)
+        out.records.append(MemberTombstone(group_id=group.group_id, member_id=member.profile.member_id))
 
     def _cancel_timers(self, profile: MemberRecord) -> None:
         for kind in (SESSION, *_MISSED):

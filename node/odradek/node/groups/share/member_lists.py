@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
-from itertools import islice
+from itertools import filterfalse, islice
 from typing import Final, NamedTuple
 
 from odradek.node.coordinator.config import CoordinatorConfig
@@ -116,8 +116,9 @@ class MemberLists:
         reported = dict.fromkeys(islice(member_list.changed, _REPORTS_MAX))
         for one in request.groups:
             before = self.members_of(request.sender_id, one.group_id)
-            member_list.put(one.group_id, _ListedGroup(dict.fromkeys(one.member_ids)))
-            self._release(one.group_id, before, now.monotonic_ms, now)
+            member_ids = dict.fromkeys(one.member_ids)
+            member_list.put(one.group_id, _ListedGroup(member_ids))
+            self._release(one.group_id, filterfalse(member_ids.__contains__, before), now.monotonic_ms, now)
             if one.member_ids:
                 reported[one.group_id] = None
             else:

@@ -3,6 +3,9 @@
 A join also decides between AMQP consumers that exclude each other: the first is admitted, and a refused one changes
 nothing. A member's id says whether it is exclusive, so the members' records are all that must be stored.
 
+While a group has only AMQP consumers, each gets all partitions as it joins, and the epoch stays when one joins or
+leaves. A new epoch would cost a heartbeat of every other member, and some clients start a consumer for each message.
+
 In a queue with a single active consumer, each change of the members may make another one active (`single_active`).
 """
 
@@ -15,10 +18,10 @@ from typing import Any, Final
 from odradek.common.slices import Steps, finish
 from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.groups.commands import GroupHeartbeat, HeartbeatResult
-from odradek.node.groups.consumer.protocol import SubscribingProtocol
+from odradek.node.groups.consumer.protocol import Selection, SubscribingProtocol
 from odradek.node.groups.group import GroupError
 from odradek.node.groups.history import RebalanceCause, who
-from odradek.node.groups.modern.group import JOINING, MemberAssignment, ModernMember
+from odradek.node.groups.modern.group import JOINING, UNRESOLVED, MemberAssignment, ModernMember
 from odradek.node.groups.modern.protocol import changed
 from odradek.node.groups.records import MemberRecord
 from odradek.node.groups.share import single_active
@@ -108,7 +111,7 @@ class ShareProtocol(SubscribingProtocol[ShareGroup]):
         super().conclude(group, now, out)
         self.member_lists.on_group_changed(group.group_id)
 
-    # A single active consumer
+    # Joining and leaving
 
     def enroll(
         self,
@@ -119,6 +122,9 @@ class ShareProtocol(SubscribingProtocol[ShareGroup]):
         now: MachineContext,
         out: Result[object],
     ) -> ModernMember:
+        if member is None and not group.needs_new_epoch_for(profile):
+            self._history.begin(group, RebalanceCause.MEMBER_JOINED, f"{who(profile)} joined", now)
+            return _add_in_this_epoch(group, profile, prepared, out)
         is_changed = member is None or profile is not member.profile
         member = super().enroll(group, member, profile, prepared, now, out)
         if profile.activation and is_changed:
@@ -139,6 +145,22 @@ class ShareProtocol(SubscribingProtocol[ShareGroup]):
         super().remove(group, members, cause, reason, now, out)
         if group.group_id in self._single_active_groups:
             self._choose_active(group, now, out, asking=None)
+
+    def _remove_leaving(
+        self, leave: BatchedShareHeartbeatRequest.Leave, now: MachineContext, out: Result[object]
+    ) -> None:
+        group = self._groups.of_type(ShareGroup, leave.group_id)
+        if group is None or (member := group.members.get(leave.member_id)) is None:
+            return
+        if group.needs_new_epoch_for(member.profile):
+            self.remove(group, [member], RebalanceCause.MEMBER_LEFT, "left", now, out)
+        else:
+            self._history.begin(group, RebalanceCause.MEMBER_LEFT, f"{who(member.profile)} left", now)
+            self._drop(group, member, out)
+            _store_topics_hash(group, out)
+        self.conclude(group, now, out)
+
+    # A single active consumer
 
     def _choose_active(
         self, group: ShareGroup, now: MachineContext, out: Result[object], asking: ModernMember | None
@@ -205,14 +227,6 @@ class ShareProtocol(SubscribingProtocol[ShareGroup]):
         out.reply(token, response)
         return out
 
-    def _remove_leaving(
-        self, leave: BatchedShareHeartbeatRequest.Leave, now: MachineContext, out: Result[object]
-    ) -> None:
-        group = self._groups.of_type(ShareGroup, leave.group_id)
-        if group is not None and leave.member_id in group.members:
-            self.remove(group, [group.members[leave.member_id]], RebalanceCause.MEMBER_LEFT, "left", now, out)
-            self.conclude(group, now, out)
-
     def _report(
         self, sender_id: str, group_id: str, now: MachineContext
     ) -> BatchedShareHeartbeatResponse.GroupReport:
@@ -228,6 +242,30 @@ class ShareProtocol(SubscribingProtocol[ShareGroup]):
         if group.topics_hash == group.metadata_hash:  # else the next heartbeat raises the epoch
             report.epoch = group.epoch
         return report
+
+
+def _add_in_this_epoch(
+    group: ShareGroup, profile: MemberRecord, prepared: Selection, out: Result[object]
+) -> ModernMember:
+    """Add a member that has all partitions of its topics, in the group's current assignment."""
+    member = ModernMember(profile)
+    group.add(member)
+    if prepared is not None:
+        group.take([prepared])
+    topics = group.topics_of(member)
+    assert topics.as_of != UNRESOLVED, profile
+    member.target = {(topic_id, index): None for topic_id, count in topics.counts.items() for index in range(count)}
+    epoch = group.assignment_epoch
+    group.assign(member, MemberAssignment(epoch, JOINING, dict.fromkeys(member.target, epoch)))
+    out.records += member.records()
+    _store_topics_hash(group, out)
+    return member
+
+
+def _store_topics_hash(group: ShareGroup, out: Result[object]) -> None:
+    """Each member has a part in the hash, and the next heartbeat would take a new hash for a change of the topics."""
+    group.metadata_hash = group.topics_hash
+    out.records.append(group.epoch_record())
 
 
 def _set_term(group: ShareGroup, member: ModernMember, term: int, out: Result[object]) -> None:
