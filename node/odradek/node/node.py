@@ -435,6 +435,7 @@ class Node:
             log_schedule=self.log_dirs.schedule,
             lease=self.lease,
             epoch=self.broker_epoch,
+            voters=lambda: (self.remote_quorum or self.quorum).voters,
             memory=self.memory,
             random=self.random,
             new_timer=self._new_timer,

@@ -15,6 +15,8 @@ from odradek.node.metadata.image import MetadataImage
 _ID: Final = re.compile(r"amqp:(\d{1,10}):(\d{1,19}):")
 EXCLUSIVE: Final = ":exclusive"
 """Ends the member id of an exclusive consumer."""
+REUSABLE: Final = ":reusable"
+"""Ends the id of a member that may outlast its consumer (`queues/members/spares`)."""
 
 
 def client_id_of(node_id: int, broker_epoch: int, number: int) -> str:

@@ -27,6 +27,7 @@ class BrokerPorts:
     log_schedule: LogSchedule
     lease: Lease
     epoch: Callable[[], int]
+    voters: Callable[[], frozenset[int]]
     memory: MemoryLimit
     random: Random
     new_timer: NewTimer

@@ -34,6 +34,7 @@ from odradek.node.queues.leader.watch import WatchSessions
 from odradek.node.queues.limits.gate import LimitGate
 from odradek.node.queues.limits.refused_messages import RefusedMessages
 from odradek.node.queues.members.batched_heartbeat import HeartbeatBatchers
+from odradek.node.queues.members.spares import SpareMembers
 from odradek.node.queues.moves.service import MoveTasks
 from odradek.node.queues.ports import BrokerPorts, ProtocolPorts
 from odradek.node.queues.publishing.local import LocalAppender
@@ -93,6 +94,7 @@ class QueueService:
         self.watches = Watches(controller.node_id, shares)
         self.watch_sessions = WatchSessions(shares)
         self.heartbeats = HeartbeatBatchers(ports, f"{controller.node_id}-{broker.random.getrandbits(64):x}")
+        self.spares = SpareMembers(lambda: broker.voters() == {ports.config().host_id}, self.spawn)
         self.returning_topics = ReturningTopics(share_ports, controller, ports.coordinators)
         controller.queues = self.returning_topics
         self._controller = controller
@@ -238,6 +240,7 @@ class QueueService:
     async def drain(self) -> None:
         """End the subscriptions, and give the last writes and the return of their messages some time."""
         deadline = after(_STOP_S)
+        self.spares.stop()
         while (self._tasks or self.subscriptions) and (left_s := deadline - after(0)) > 0:
             if self._tasks:
                 await asyncio.wait(self._tasks, timeout=left_s)
@@ -255,6 +258,7 @@ class QueueService:
         for task in self._tasks:
             task.cancel()
         self.writer.stop()
+        self.spares.stop()
         self.heartbeats.stop()
         self.watches.stop()
         self.watch_sessions.stop()

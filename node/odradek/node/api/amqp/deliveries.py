@@ -150,6 +150,7 @@ class Deliveries:
             topics,
             is_exclusive=method.exclusive,
             priority=asked.priority,
+            may_be_brief=self._link.has_cancelled,
         )
         try:
             consuming = _Consuming(membership, await membership.join(), method)
@@ -223,7 +224,8 @@ class Deliveries:
             self._end_replies()
         if (found := self._consumers.get(method.consumer_tag)) is not None:
             self._remove(found)
-            await self._end(found)
+            self._link.has_cancelled = True
+            await self._end(found, is_cancelled=True)
         if not method.nowait:
             self._reply(Basic.CancelOk, method.consumer_tag)
 
@@ -253,11 +255,13 @@ class Deliveries:
         consuming.membership.unsubscribe(consuming.subscription, consuming.consumer)
         del consuming.consumer  # it refers to `consuming`
 
-    async def _end(self, consuming: _Consuming) -> None:
+    async def _end(self, consuming: _Consuming, *, is_cancelled: bool = False) -> None:
         await consuming.subscription.acknowledged(with_accepts=True)
         if consuming.membership.has_term and consuming.subscription.acks.returning:
             # The next consumer must wait for the silent leader, but the client need not.
             self._link.service.spawn(self._leave_when_returned(consuming))
+        elif is_cancelled and not self._link.is_sent_away:
+            await consuming.membership.cancel()
         else:
             await consuming.membership.leave(is_sent_away=self._link.is_sent_away)
 

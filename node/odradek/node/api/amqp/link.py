@@ -40,6 +40,8 @@ class ClientLink(FrameSocket):
         self.adjusts_prefetch = False
         """Whether a prefetch count also applies to the consumers that its channel has already."""
         self.consumer_count = 0
+        self.has_cancelled = False
+        """Whether the client has cancelled a consumer of a queue."""
         self.published_bytes = 0
         self._is_throttled = False
 

@@ -5,12 +5,14 @@ Source: KIP-932; Kafka 4.4's `ShareGroup`.
 
 from __future__ import annotations
 
+from collections import Counter
+
 from odradek.node.groups.commands import CommitOffsets, Unit
 from odradek.node.groups.consumer.group import SubscribingGroup
 from odradek.node.groups.group import SHARE
 from odradek.node.groups.modern.group import UNRESOLVED, ModernMember
 from odradek.node.groups.records import MemberRecord
-from odradek.node.metadata.node_bound import is_node_bound
+from odradek.node.metadata.node_bound import REUSABLE, is_node_bound, node_of
 from odradek.proto.kafka.errors import ErrorCode
 
 
@@ -23,11 +25,15 @@ class ShareGroup(SubscribingGroup):
         super().__init__(group_id, now_wall_ms)
         self._following_members = 0
         """How many members must hear of each join and leave."""
+        self.reusable_members: Counter[int] = Counter()
+        """By node id, how many members may be without a consumer."""
 
     def count(self, profile: MemberRecord, change: int) -> None:
         super().count(profile, change)
         if _follows_epochs(profile):
             self._following_members += change
+        if profile.member_id.endswith(REUSABLE) and (node_id := node_of(profile.member_id)) is not None:
+            self.reusable_members += Counter({node_id: change})  # which drops a count of 0
 
     def needs_new_epoch_for(self, profile: MemberRecord) -> bool:
         """Whether the join or the leave of this member must raise the epoch, so that the others hear of it."""

@@ -254,7 +254,9 @@ def _add_in_this_epoch(
         group.take([prepared])
     topics = group.topics_of(member)
     assert topics.as_of != UNRESOLVED, profile
-    member.target = {(topic_id, index): None for topic_id, count in topics.counts.items() for index in range(count)}
+    member.target = {
+        (topic_id, index): None for topic_id, count in topics.counts.items() for index in range(count)
+    }
     epoch = group.assignment_epoch
     group.assign(member, MemberAssignment(epoch, JOINING, dict.fromkeys(member.target, epoch)))
     out.records += member.records()

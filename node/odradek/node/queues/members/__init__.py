@@ -8,5 +8,6 @@ while the leader sees one hosted member for all those at a node.
 * `batched_heartbeat` keeps all members of a coordinator shard alive with one request, and learns which of their
   groups have changed.
 * `admission` adds AMQP's rules: exclusive consumers, and queues that end with their last consumer.
+* `spares` keeps the member of a cancelled consumer for the next one, which then costs no write to Raft.
 * `single_active` has all consumers but one wait, in a queue with a single active consumer.
 """

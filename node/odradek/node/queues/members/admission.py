@@ -20,7 +20,7 @@ from odradek.node.config.group_configs import CoordinatorSettings
 from odradek.node.groups.share.single_active import Activation
 from odradek.node.metadata.amqp_tables import DeclaredQueueRecord
 from odradek.node.metadata.image import ResourceType
-from odradek.node.metadata.node_bound import EXCLUSIVE, has_ended_with_node
+from odradek.node.metadata.node_bound import EXCLUSIVE, REUSABLE, has_ended_with_node
 from odradek.node.queues.consuming.consumer import SubscribedConsumer
 from odradek.node.queues.consuming.subscription import QueueSubscription
 from odradek.node.queues.errors import ErrorKind, QueueError, named, not_found, refused, unavailable
@@ -49,11 +49,13 @@ class MembershipEvents(NamedTuple):
 class QueueMembership:
     """The membership of one consumer. Raises QueueError for an exclusive one that the queue cannot have.
 
-    Call `join`, `stay`, `subscribe` and `unsubscribe`, and `leave` also after an error."""
+    Call `join`, `stay`, `subscribe` and `unsubscribe`, and `leave` also after an error. A consumer `may_be_brief` if
+    its connection has cancelled another."""
 
     __slots__ = (
         "_context",
         "_is_held_back",
+        "_is_reused",
         "_member",
         "_priority",
         "_service",
@@ -74,6 +76,7 @@ class QueueMembership:
         *,
         is_exclusive: bool,
         priority: int,
+        may_be_brief: bool,
     ) -> None:
         options = options_of(queue)
         if options.is_single_active and is_exclusive:
@@ -91,14 +94,27 @@ class QueueMembership:
         self._was_admitted = False
         self._is_held_back = False
         """Whether `is_admitted` has said no since the consumer was last woken."""
-        member_id = service.new_id() + (EXCLUSIVE if is_exclusive else "")
-        batcher = service.heartbeats.of(queue.group)
-        # In the node's name, or a consumer that has lost its permission could not leave.
-        as_node = replace(context, is_node=True)
-        self._member = QueueMember(batcher, as_node, queue.group, member_id, topics)
+        is_plain = not (
+            is_exclusive or options.is_single_active or queue.is_auto_delete or queue.target_topic
+        )
+        is_reusable = may_be_brief and is_plain and service.spares.is_allowed()
+        spare = (
+            service.spares.take(queue.group, context.connection_id, self._session_s) if is_reusable else None
+        )
+        self._is_reused = spare is not None
+        self._member = spare or self._new_member(
+            EXCLUSIVE if is_exclusive else REUSABLE if is_reusable else ""
+        )
         if options.is_single_active:
             activation = Activation.DISPLACES if options.is_quorum else Activation.WAITS
             self._member.single_active = SingleActiveState(activation, priority)
+
+    def _new_member(self, id_suffix: str) -> QueueMember:
+        group_id = self.queue.group
+        batcher = self._service.heartbeats.of(group_id)
+        # In the node's name, or a consumer that has lost its permission could not leave.
+        as_node = replace(self._context, is_node=True)
+        return QueueMember(batcher, as_node, group_id, self._service.new_id() + id_suffix, self.topics)
 
     # -- the beginning
 
@@ -121,17 +137,17 @@ class QueueMembership:
         return self._service.subscription(queue, self.topics)
 
     async def _join_group(self) -> None:
-        what = named(self.queue)
         try:
-            await self._member.join(only_existing=bool(self.queue.target_group))
+            if not self._is_reused:
+                await self._member.join(only_existing=bool(self.queue.target_group))
         except ConsumeError as failure:
             raise self._error_of(failure) from None
         if self._member.is_group_full:
             count = len(await self._service.catalog.consumers(self.queue))
             limit = "group.share.max.size, or else group.share.max.share.sessions"
-            raise refused(f"{what} has {count} consumers, which is the limit of {limit}")
+            raise refused(f"{named(self.queue)} has {count} consumers, which is the limit of {limit}")
         if has_ended_with_node(self._service.ports.image(), self._member.member_id):
-            raise unavailable(f"{what} has lost the new consumer in a change of the cluster")
+            raise unavailable(f"{named(self.queue)} has lost the new consumer in a change of the cluster")
 
     async def _prepare_first_term(self) -> None:
         """Let a consumer that is active at once begin at once, or a length limit may drop what is published next."""
@@ -230,20 +246,32 @@ class QueueMembership:
 
     # -- the end
 
+    async def cancel(self) -> None:
+        """Leave the group at the client's request, or keep a reusable member for its next consumer. It never raises."""
+        if not self._member.member_id.endswith(REUSABLE):
+            await self.leave()
+            return
+        await self._note_last_use()
+        if not self._service.spares.keep(self._member, self._context.connection_id):
+            await self._member.leave()
+
     async def leave(self, *, is_sent_away: bool = False) -> None:
         """Leave the group. It never raises.
 
         An auto-delete queue goes with its last consumer, but waits a while for one that its node has sent away."""
         self._member.withdraw()
         catalog = self._service.catalog
-        if self._was_admitted and self._may_expire() and self._queue_exists():
-            with suppress(QueueError):  # the queue then expires that much earlier
-                await catalog.count(self.queue, is_use=True)
+        await self._note_last_use()
         unfinished = await self._member.leave()
         if not (self._was_admitted and self.queue.is_auto_delete):
             return
         if unfinished or not await catalog.report_leave(self.queue, self._topic_id, is_sent_away):
             self._service.spawn(self._report_leave_later(unfinished, is_sent_away))
+
+    async def _note_last_use(self) -> None:
+        if self._was_admitted and self._may_expire() and self._queue_exists():
+            with suppress(QueueError):  # the queue then expires that much earlier
+                await self._service.catalog.count(self.queue, is_use=True)
 
     async def _report_leave_later(self, unfinished: Leave | None, is_sent_away: bool) -> None:
         """Have the queue's leader look for consumers once this one has left, or the queue would stay."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from odradek.proto.kafka.schema import Message, Request, boolean, int16, string
+from odradek.proto.kafka.schema import Message, Request, array, boolean, int16, string
 
 
 class AwaitClientsResponse(Message, key=10040, versions="0", flexible="0+"):
@@ -16,3 +16,5 @@ class AwaitClientsRequest(Request[AwaitClientsResponse], key=10040, versions="0"
     """Wait for the messages that they have published or requeued to this queue. Empty for no queue."""
     awaits_closing: bool = boolean("0+")
     """Wait until the connections that have ended are cleaned up."""
+    spare_groups: list[str] = array(string, "0+", tag=0)
+    """Wait until the members of the consumers that they have cancelled have left these groups."""

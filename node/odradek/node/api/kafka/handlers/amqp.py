@@ -132,6 +132,7 @@ async def await_metadata(
 async def await_clients(
     node: Node, context: RequestContext, request: AwaitClientsRequest, version: int
 ) -> AwaitClientsResponse:
+    await node.queues.spares.release(request.spare_groups)
     if node.loaded_amqp is not None:
         await node.loaded_amqp.host_clients.on_request(request)
     return AwaitClientsResponse()

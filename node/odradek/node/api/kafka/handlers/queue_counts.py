@@ -6,12 +6,14 @@ import asyncio
 from itertools import takewhile
 from typing import Final
 
+from odradek.common.slices import Steps
+from odradek.node.api.kafka.handlers.spare_members import release_spares
 from odradek.node.groups.share.reading import read_share_groups
 from odradek.node.metadata.image import TopicImage
 from odradek.node.node import Node
 from odradek.node.queues.admin.read_only_counting import count_partitions
 from odradek.node.queues.catalog.counts import FRESH_QUEUES_MAX
-from odradek.node.queues.catalog.declared_counts import count_declared
+from odradek.node.queues.catalog.declared_counts import ANSWER_S, count_declared
 from odradek.node.queues.shown_counts import ShownCounts
 from odradek.node.requests.api import Answer
 from odradek.node.requests.context import RequestContext
@@ -63,8 +65,10 @@ async def _count_topics(node: Node, topic_ids: list[bytes]) -> CountQueuesRespon
 
 def read_groups(
     node: Node, context: RequestContext, request: ReadShareGroupsRequest, version: int
-) -> Answer[ReadShareGroupsResponse]:
+) -> Steps[Answer[ReadShareGroupsResponse]]:
     shards = node.coordinators.state_machines()
     if not 0 <= request.shard < len(shards):
         return ReadShareGroupsResponse(error_code=ErrorCode.INVALID_REQUEST)
+    # The sender gives up on a shard after `ANSWER_S`, and then has no numbers for any of its queues.
+    yield from release_spares(node, request.group_ids, ANSWER_S / 2)
     return read_share_groups(shards[request.shard], request, node.image)

@@ -11,6 +11,7 @@ from odradek.node.api.kafka.handlers.modern_groups import (
     require,
     serve,
 )
+from odradek.node.api.kafka.handlers.spare_members import led_group, release_spares
 from odradek.node.coordinator.result import MachineContext, Result, Token
 from odradek.node.groups.commands import HeartbeatResult
 from odradek.node.groups.group import SHARE, GroupError
@@ -20,7 +21,7 @@ from odradek.node.groups.shard import GroupShard
 from odradek.node.groups.share.group import ShareGroup
 from odradek.node.groups.share.state import ShareStates
 from odradek.node.metadata import guards
-from odradek.node.metadata.node_bound import is_node_bound
+from odradek.node.metadata.node_bound import EXCLUSIVE, is_node_bound
 from odradek.node.node import Node
 from odradek.node.queues.errors import ONLY_AMQP_CONSUMERS
 from odradek.node.queues.options import options_of
@@ -63,6 +64,8 @@ def _heartbeat(
                 node.rejections.warn(context, refusal.message, kind="subscription")
                 raise GroupError(*refusal)
             yield
+    if epoch == JOINING and _may_be_kept_out(node, request):
+        yield from release_spares(node, [request.group_id])
     fields: dict[str, object] = {"topics": names and (yield from in_order(set(names)))}
     if epoch == JOINING or request.activation:
         fields |= _single_active_fields(node, request)
@@ -83,6 +86,15 @@ def _heartbeat(
         return response
 
     return shard.write(GroupShard, GroupShard.share_heartbeat, command).map(respond)
+
+
+def _may_be_kept_out(node: Node, join: ShareGroupHeartbeatRequest) -> bool:
+    """Whether the group may refuse a join because of a member that is only a spare."""
+    group = led_group(node, join.group_id)
+    if group is None or not group.reusable_members:
+        return False
+    settings = node.coordinator_config.of_group(node.image, SHARE, group.group_id)
+    return join.member_id.endswith(EXCLUSIVE) or group.size >= settings.max_size
 
 
 def _single_active_fields(node: Node, request: ShareGroupHeartbeatRequest) -> dict[str, object]:
@@ -133,9 +145,9 @@ def _take_batched_heartbeat(
 def describe(
     node: Node, context: RequestContext, request: ShareGroupDescribeRequest, version: int
 ) -> Steps[Answer[ShareGroupDescribeResponse]]:
-    return serve(
-        node, context, request, SHARE, describe_each(node, request, _Described(), ShareGroup, _describe)
-    )
+    yield from release_spares(node, request.group_ids)
+    describing = describe_each(node, request, _Described(), ShareGroup, _describe)
+    return (yield from serve(node, context, request, SHARE, describing))
 
 
 def _describe(node: Node, group: ShareGroup) -> Steps[_Described.DescribedGroup]:
