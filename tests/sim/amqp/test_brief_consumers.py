@@ -1,15 +1,17 @@
 """Consumers that come and go cost neither their neighbours nor Raft, and none counts once it is cancelled."""
 
+import asyncio
 from contextlib import contextmanager
 from itertools import count
 
 import pytest
 from tests.sim.amqp.client import Closed
-from tests.sim.amqp.staged import StagedClient, hanging_disk, listening
+from tests.sim.amqp.staged import StagedClient, listening
 from tests.sim.settings.stage import Stage
 
 from odradek.node.groups.shard import GroupShard
 from odradek.node.queues.members.spares import KEPT_S
+from odradek.proto.kafka.messages.between_nodes import BatchedShareHeartbeatRequest
 
 _NAMES = (f"brief-{number}" for number in count())
 SETTINGS = {"odradek.coordinator.shards": 1, "group.share.max.size": 4}
@@ -134,17 +136,20 @@ def test_a_spare_takes_no_place_in_a_full_group(stage, client, queue):
         client.consume(queue)
 
 
-def test_an_exclusive_consumer_waits_for_a_spare_whose_leave_waits_for_that_of_another(stage, client, queue):
+def test_a_count_waits_for_a_spare_that_has_begun_to_leave(stage, client, queue, monkeypatch):
     leave_spare(stage, client, queue)
-    other = StagedClient(stage, pause_s=0)
-    tag = other.consume(other.declare(next(_NAMES)).queue)
-    with hanging_disk(stage.node):
-        other.begin("Basic.Cancel", consumer_tag=tag)
-        stage.wait(KEPT_S + 0.1)
-        joining = client.begin("Basic.Consume", queue=queue, exclusive=True)
-        stage.wait(0.1)
-    stage.until(joining.done)
-    assert joining.result().consumer_tag
+    router = stage.node.broker.node.router
+    send = router.send
+
+    async def delay_leaves(context, request, deadline, **options):
+        if isinstance(request, BatchedShareHeartbeatRequest) and request.leaves:
+            await asyncio.sleep(0.5)
+        return await send(context, request, deadline, **options)
+
+    monkeypatch.setattr(router, "send", delay_leaves)
+    stage.wait(KEPT_S + 0.1)
+    assert stored_members(stage, queue)
+    assert client.declare(queue, passive=True).consumer_count == 0
 
 
 def test_a_spare_does_not_put_off_the_expiry_of_its_queue(stage, client):
