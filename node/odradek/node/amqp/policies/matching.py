@@ -47,7 +47,7 @@ def first_match(
         return None
     is_quorum = queue_options(queue.arguments).is_quorum
     for policy in ranked:
-        if is_for_type(policy, is_quorum) and name_pattern(policy.pattern).is_in(queue.name):
+        if name_pattern(policy.pattern).is_in(queue.name) and is_for_type(policy, is_quorum):
             return policy
         yield
     return None

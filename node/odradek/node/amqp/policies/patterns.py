@@ -12,6 +12,7 @@ import re
 import string
 from collections.abc import Iterator
 from functools import lru_cache
+from itertools import takewhile
 from typing import Any, Final, NamedTuple
 
 from odradek.node.metadata.amqp_policies import POLICIES_MAX
@@ -25,6 +26,8 @@ _SIZE_MAX: Final = 3000
 
 _TOKEN: Final = re.compile(r"\\Q.*?(?:\\E|\Z)|\\.|\[\^?\]?(?>\[:\^?\w+:\]|\\.|[^\]])*+\]|.", re.DOTALL)
 """A quotation, an escape, a class of characters, or one character."""
+_PLAIN: Final = re.compile(r"[\w/:-]|\\[./:_-]")
+"""A token that stands for its last character."""
 _FLAGS: Final = re.compile(r"\(\?[a-zA-Z-]+\)")
 _AHEAD: Final = ("(?=", "(?!")
 _BEHIND: Final = ("(?<=", "(?<!")
@@ -60,6 +63,7 @@ class NamePattern:
             raise ValueError(f"it has more than {_LOOKAROUNDS_MAX} lookarounds")
         if lookarounds and any(map(_FLAGS.fullmatch, parts)):
             raise ValueError("it has both lookarounds and flags")
+        self._start = _start_of(parts)
         self._alternatives = [_searches_of(one) for one in _alternatives_of(parts)]
         self.size: int = sum(
             one.expression.programsize for searches in self._alternatives for one in searches
@@ -68,6 +72,8 @@ class NamePattern:
             raise ValueError(f"it is too large: it compiles to more than {_SIZE_MAX} instructions")
 
     def is_in(self, name: str) -> bool:
+        if not name.startswith(self._start):  # which rules out most names, at a tenth of the cost of a search
+            return False
         encoded = name.encode(errors="replace")
         return any(_all_hold(searches, encoded) for searches in self._alternatives)
 
@@ -130,6 +136,16 @@ def _spelled_part(part: str, depth: int) -> list[str]:
     except ValueError:
         return [""]
     return [next((one for one in _EXAMPLE_CHARACTERS if expression.fullmatch(one.encode())), "")]
+
+
+def _start_of(parts: list[str]) -> str:
+    """Return a text with which each name begins that a pattern matches."""
+    if parts[:1] != ["^"] or "|" in parts:
+        return ""
+    plain = list(takewhile(_PLAIN.fullmatch, parts[1:]))
+    is_whole = len(plain) == len(parts) - 1
+    # What follows may make the last character optional.
+    return "".join(one[-1] for one in (plain if is_whole else plain[:-1]))
 
 
 def _all_hold(searches: list[_Search], name: bytes) -> bool:

@@ -153,7 +153,7 @@ class _TieSearch:
             if not self._left or (found and policy.priority < found[0].priority):
                 break
             self._left -= 1
-            if _is_for(policy, target.kind) and name_pattern(policy.pattern).is_in(target.name):
+            if name_pattern(policy.pattern).is_in(target.name) and _is_for(policy, target.kind):
                 found.append(policy)
             yield
         return found

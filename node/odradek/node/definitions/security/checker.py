@@ -92,6 +92,7 @@ class SecurityChecker:
         self._topology = topology
         self._is_surveyed = False
         self._known: dict[str, KnownNames] = {}
+        self._names_by_key: dict[str, str] = {}
         self._foreign_names: list[str] = []
         """The topics, and the groups with settings, that have the name of an AMQP queue and are none."""
         self._held: defaultdict[str, set[AclBinding]] = defaultdict(set)
@@ -328,7 +329,7 @@ class SecurityChecker:
     def _compare_acls(
         self, entry: FileEntry, user: str, vhost: str, patterns: Mapping[str, str]
     ) -> EntryVerdict:
-        permission = VhostPermission(vhost, patterns, self._known_in(vhost))
+        permission = VhostPermission(vhost, patterns, self._known_in(vhost), self._names_by_key)
         grants = self._translate(user, vhost, patterns)
         held = self._held[f"User:{user}"]
         excess = self._excess(permission, held, grants.acls if grants else [])
@@ -515,11 +516,13 @@ class SecurityChecker:
             for queue in queues.values():
                 if queue.sqs is None:
                     self._known_in(queue.vhost).queues.append(queue.name)
+                    self._names_by_key[queue.key] = queue.name
                 yield
         for exchanges in (image.amqp_exchanges, self._topology.new_exchanges):
             for exchange in exchanges.values():
                 if not exchange.is_internal:
                     self._known_in(exchange.vhost).exchanges.append(exchange.name)
+                    self._names_by_key[exchange.key] = exchange.name
                 yield
         for vhost, known in self._known.items():
             queue_names = yield from slices.in_order(known.queues)

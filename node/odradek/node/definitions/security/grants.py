@@ -49,6 +49,10 @@ class KnownNames(NamedTuple):
     queues: list[str]
     exchanges: list[str]
 
+    def is_only_queue(self, name: str) -> bool:
+        wanted = NameSet(name, is_prefix=False)
+        return any(_matching(wanted, self.queues)) and not any(_matching(wanted, self.exchanges))
+
 
 class Grants(NamedTuple):
     """ACLs, with a note for each way in which they allow less than RabbitMQ."""

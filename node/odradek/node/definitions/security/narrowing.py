@@ -10,7 +10,6 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property
 from typing import Final
 
 from odradek.node.amqp.policies.patterns import name_pattern
@@ -45,10 +44,14 @@ SHOWN_MAX: Final = 12
 
 
 class VhostPermission:
-    """The three patterns of one user in one virtual host, by the names of their fields."""
+    """The three patterns of one user in one virtual host, by the names of their fields.
 
-    def __init__(self, vhost: str, patterns: Mapping[str, str], known: KnownNames) -> None:
-        self._vhost = vhost
+    `names_by_key` has the names of all queues and exchanges."""
+
+    def __init__(
+        self, vhost: str, patterns: Mapping[str, str], known: KnownNames, names_by_key: Mapping[str, str]
+    ) -> None:
+        self._names_by_key = names_by_key
         self._prefix = resource_name(vhost, "")
         self._patterns = patterns
         self._known = known
@@ -106,10 +109,6 @@ class VhostPermission:
             return NameSet(text, is_prefix=True)
         return NameSet(self._names_by_key.get(acl.name, text), is_prefix=False)
 
-    @cached_property
-    def _names_by_key(self) -> dict[str, str]:
-        return {resource_name(self._vhost, name): name for names in self._known for name in names}
-
     def _allows(self, field: str, names: NameSet) -> bool:
         pattern = self._patterns[field]
         if _matches(pattern, names):
@@ -119,8 +118,7 @@ class VhostPermission:
         return REPLY_ADDRESSES.covers(names) or self._is_one_queue(names)
 
     def _is_one_queue(self, names: NameSet) -> bool:
-        is_queue = names.text in self._known.queues and names.text not in self._known.exchanges
-        return is_queue and not names.is_prefix
+        return not names.is_prefix and self._known.is_only_queue(names.text)
 
 
 def _matches(pattern: str, names: NameSet) -> bool:

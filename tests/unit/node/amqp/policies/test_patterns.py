@@ -5,6 +5,7 @@ from itertools import product
 
 import pytest
 
+from odradek.node.amqp.policies import patterns
 from odradek.node.amqp.policies.patterns import NamePattern
 
 WORDS = ("", "amq.", "jobs", "mail.", ".dlq", "x")
@@ -34,6 +35,13 @@ NAMES = sorted({"".join(words) for words in product(WORDS, repeat=3)})
         r"^x$|^(?!amq\.).*jobs|dlq$",
         r"^(?![)|(x])jobs",
         r"\(?!x",
+        "^jobs",
+        "^jobsx?",
+        r"^mail\.*",
+        "^jobsx{0}mail",
+        "^jobs|x",
+        r"^jobs\b",
+        r"^j\w+",
     ],
 )
 def test_a_pattern_is_searched_as_by_a_backtracking_engine(pattern):
@@ -69,6 +77,11 @@ def test_other_patterns_are_refused_with_the_reason(pattern, reason):
 @pytest.mark.parametrize("pattern", ["^(a+)+$", "^(?=(a|aa)*$)", "(.*a){20}$"])
 def test_a_pattern_that_would_backtrack_for_years_ends(pattern):
     assert not NamePattern(pattern).is_in("a" * 254 + "!")
+
+
+def test_a_name_with_another_start_costs_no_search(monkeypatch):
+    monkeypatch.setattr(patterns, "_all_hold", None)
+    assert not NamePattern(r"^team-1\..*").is_in("team-2.jobs")
 
 
 def test_a_name_need_not_be_utf_8():
