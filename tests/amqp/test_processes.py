@@ -135,6 +135,18 @@ def test_an_exclusive_consumer_keeps_out_those_of_other_processes(channels, name
             consume(other, name)
 
 
+def test_a_consumer_that_is_started_again_and_again_counts_at_all_processes_until_its_cancel(channels, name):
+    channels[0].queue_declare(name)
+    for brief, other in itertools.pairwise([*channels, channels[0]]):
+        for _ in range(3):
+            tag = brief.basic_consume(name, print)
+            assert other.queue_declare(name, passive=True).method.consumer_count == 1
+            brief.basic_cancel(tag)
+        assert other.queue_declare(name, passive=True).method.consumer_count == 0
+        brief.basic_cancel(brief.basic_consume(name, print))
+        other.basic_cancel(other.basic_consume(name, print, exclusive=True))
+
+
 def test_single_active_consumers_take_over_in_their_order_and_keep_that_of_the_messages(channels, name):
     channels[0].queue_declare(name, durable=True, arguments={"x-single-active-consumer": True})
     inboxes = [consume(channel, name) for channel in channels]
