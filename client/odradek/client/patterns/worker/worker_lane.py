@@ -49,15 +49,13 @@ class WorkerLane:
         self._ready = asyncio.Event()
         self._reading: asyncio.Task[None] | None = None
         self._is_stopping = False
+        self._is_reader_handling = False
+        """The reading task is inside the handler, which `stop` must not cancel."""
 
     async def run(self) -> None:
         disable_grpc_fork_handlers()
-        # Keep the prefetch small: after a rebalance, other members fetch the buffered records again.
-        ours: ConsumerSettings = {
-            "credit": max(2, 2 * self._window),
-            "auto_commit": False,
-            "on_assigned": self._on_assigned,
-        }
+        # The credit does not follow the window: a rebalance waits only for the records that have left the buffer.
+        ours: ConsumerSettings = {"auto_commit": False, "on_assigned": self._on_assigned}
         settings = cast("ConsumerSettings", {**self._settings, **ours})
         try:
             async with self._log.reader(**settings) as reader, asyncio.TaskGroup() as group:
@@ -72,7 +70,7 @@ class WorkerLane:
     def stop(self) -> None:
         self._is_stopping = True
         self._ready.set()
-        if self._reading is not None:
+        if self._reading is not None and not self._is_reader_handling:
             self._reading.cancel()
 
     async def _read(self, reader: Reader, group: asyncio.TaskGroup) -> None:
@@ -80,7 +78,14 @@ class WorkerLane:
             ticket = self._in_flight.begin(record)
             self._room -= 1
             self._room_bytes -= len(record.value or b"")
-            group.create_task(self._work(reader, ticket))
+            if self._window > 1:
+                group.create_task(self._work(reader, ticket))
+            else:  # nothing runs beside this record, and a task would cost as much as all the rest
+                self._is_reader_handling = True
+                await self._work(reader, ticket)
+                self._is_reader_handling = False
+                if self._is_stopping:
+                    return
             # A rebalance waits for every record that was read, so read only as many as can start now.
             while self._room <= 0 or self._room_bytes <= 0:
                 self._finished.clear()

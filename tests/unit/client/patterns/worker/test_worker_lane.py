@@ -1,4 +1,5 @@
 import asyncio
+from unittest.mock import AsyncMock, patch
 
 import pytest
 from tests.unit.client.patterns.memory_log import MemoryLog
@@ -53,18 +54,26 @@ async def test_records_are_handled_side_by_side_and_acknowledged_in_order():
         await log.until(lambda: log.committed["g"][PLACE] == 4)
 
 
-async def test_stop_finishes_what_had_begun_and_begins_nothing():
+@pytest.mark.parametrize("window", [1, 2])
+async def test_stop_finishes_what_had_begun_and_begins_nothing(window):
     log = filled(5)
     gates = Gates(log)
-    lane = WorkerLane(log, gates, 2, {"topics": ["t"], "group_id": "g"})
+    lane = WorkerLane(log, gates, window, {"topics": ["t"], "group_id": "g"})
     running_lane = asyncio.create_task(lane.run())
-    await log.until(lambda: len(gates.begun) == 2)
+    await log.until(lambda: len(gates.begun) == window)
     lane.stop()
-    gates.gate(0).set_result(True)
-    gates.gate(1).set_result(True)
+    for offset in range(5):
+        gates.gate(offset).set_result(True)
     await running_lane
-    assert gates.ended == [0, 1]
-    assert log.committed["g"][PLACE] == 2
+    assert gates.ended == list(range(window))
+    assert log.committed["g"][PLACE] == window
+
+
+async def test_a_small_window_does_not_cost_a_round_trip_for_each_record():
+    log = filled(1)
+    with patch.object(log, "reader", wraps=log.reader) as reader:
+        async with running(WorkerLane(log, AsyncMock(), 1, {"topics": ["t"]})):
+            assert "credit" not in reader.call_args.kwargs
 
 
 async def test_what_is_left_is_not_acknowledged():
