@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections import OrderedDict
+
 from odradek.client.patterns.argument_checks import check_number
 
 
@@ -11,8 +13,9 @@ class DedupWindow:
     def __init__(self, max_count: int = 100_000, max_age_ms: int = 24 * 3_600_000) -> None:
         self.max_count = check_number("max_count", max_count, 1)
         self.max_age_ms = check_number("max_age_ms", max_age_ms, 1)
-        self._seen_ms: dict[bytes, int] = {}
-        """The time at which each key was seen, in order of insertion."""
+        self._seen_ms: OrderedDict[bytes, int] = OrderedDict()
+        """The time at which each key was seen, in order of insertion. To find its first key, a dict would search
+        through the places of all deleted ones."""
 
     def __len__(self) -> int:
         return len(self._seen_ms)
