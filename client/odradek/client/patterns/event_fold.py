@@ -14,9 +14,10 @@ from __future__ import annotations
 
 import copy
 import json
+from collections import OrderedDict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
 from odradek.client.errors import InvalidRequestError
@@ -27,6 +28,8 @@ from odradek.client.records import ConsumerRecord, Header
 
 COMMIT_ID: Final = "commit_id"
 EXPECTED_VERSION: Final = "expected_version"
+_TRIALS_MAX: Final = 100
+"""For how many aggregates a fold keeps a second copy of the state."""
 
 S = TypeVar("S")
 
@@ -148,6 +151,14 @@ class Commit:
             return None
 
 
+class _Trial(NamedTuple):
+    """What a commit has made of a copy of its aggregate's state, and the version that it leads to."""
+
+    commit_id: str
+    version: int
+    state: Any
+
+
 class EventFold(Generic[S]):
     """Computes the state of all aggregates from the records of an event topic, applied in partition order."""
 
@@ -156,6 +167,9 @@ class EventFold(Generic[S]):
         self._nothing = Versioned(aggregate.initial)
         self._aggregates: dict[str, Versioned[S]] = {}
         self._changed: set[str] = set()
+        self._trials: OrderedDict[str, _Trial] = OrderedDict()
+        """The latest check of some aggregates. Once its commit is accepted, the next check continues with its state,
+        so that a command does not cost more the larger the state is."""
         self.lost_count = 0
         """The number of commits that were skipped because of a version conflict."""
 
@@ -169,11 +183,22 @@ class EventFold(Generic[S]):
 
     def check(self, commit: Commit) -> None:
         """Apply a commit's events to a copy of the state, so that `evolve` raises before they are written."""
-        state = self.get(commit.aggregate_id).state
-        with suppress(TypeError, copy.Error, RecursionError):
-            state = copy.deepcopy(state)  # an `evolve` that changes its argument would apply the events twice
         # Use the events as readers will see them: JSON turns tuples into lists, and dict keys into strings.
-        self._aggregate.fold(_events_of(commit.value), state)
+        events = _events_of(commit.value)
+        state = self._aggregate.fold(events, self._take_copy(commit.aggregate_id))
+        version = commit.expected_version + len(events)
+        self._trials[commit.aggregate_id] = _Trial(commit.commit_id, version, state)
+        if len(self._trials) > _TRIALS_MAX:
+            self._trials.popitem(last=False)
+
+    def _take_copy(self, aggregate_id: str) -> Any:
+        """Return a copy of an aggregate's state. An `evolve` that changes its argument must not reach the real one."""
+        now, trial = self.get(aggregate_id), self._trials.pop(aggregate_id, None)
+        if trial is not None and trial.version == now.version:
+            return trial.state
+        with suppress(TypeError, copy.Error, RecursionError):
+            return copy.deepcopy(now.state)
+        return now.state
 
     def apply(self, record: ConsumerRecord) -> tuple[Commit, list[StoredEvent] | None] | None:
         """Apply a record of the event topic, and return its commit with the accepted events (None after a version
@@ -204,14 +229,11 @@ class EventFold(Generic[S]):
                 f"evolve must accept these events of {commit.aggregate_id} in {where}: {commit.events!r:.500}"
             )
             raise
-        after = replace(
-            before,
-            state=state,
-            version=before.version + len(commit.events),
-            partition=record.partition,
-            offset=record.offset,
-        )
-        self._aggregates[commit.aggregate_id] = after
+        version = before.version + len(commit.events)
+        self._aggregates[commit.aggregate_id] = Versioned(state, version, record.partition, record.offset)
+        trial = self._trials.get(commit.aggregate_id)
+        if trial is not None and trial.commit_id != commit.commit_id:
+            del self._trials[commit.aggregate_id]
         self._changed.add(commit.aggregate_id)
         stored = [
             StoredEvent(commit.aggregate_id, before.version + number, event, *_place(record))
