@@ -70,7 +70,7 @@ from odradek.client.patterns.saga_state import (
 )
 from odradek.client.patterns.service import first_of
 from odradek.client.patterns.worker.handlers import HandlerRunner, error_text, from_any_handler
-from odradek.client.records import ConsumerRecord, TopicPartition
+from odradek.client.records import INT64_MAX, ConsumerRecord, TopicPartition
 
 _LOADING_POLL_MS: Final = 100
 _POLL_MS: Final = 1_000
@@ -362,8 +362,10 @@ class SagaRunner:
                 instance.task.cancel()
         self._finished.forget([tp.partition for tp in before - self._assigned])
         self._stable.set()
-        bounds = await self._log.bounds(self._topic)
         past = {tp: end for tp, end in self._loading.items() if tp in self._assigned}
+        # Until their ends are known, the new partitions must not look as if they were loaded.
+        self._loading = past | dict.fromkeys(self._assigned - before, INT64_MAX)
+        bounds = await self._log.bounds(self._topic)
         new = {tp: bounds[tp] for tp in self._assigned - before}
         for tp, one in new.items():
             check_start(tp, one)

@@ -349,3 +349,43 @@ async def test_a_wait_that_is_given_up_leaves_nothing_and_calls_no_callback_of_t
         await one.start("s")
         assert (await patient).is_completed
         assert (two._asked, assigned) == ({}, [])
+
+
+class SlowBounds(MemoryLog):
+    """Tells the bounds of an assignment only after the reader has polled twice, as a busy node does."""
+
+    def __init__(self):
+        super().__init__()
+        self._polled = None
+
+    def reader(self, on_assigned, **settings):
+        """Calls `on_assigned` in a task, and returns no record until that has ended, as `Consumer` does."""
+        calls = []
+        reader = super().reader(
+            on_assigned=lambda tps: calls.append(asyncio.create_task(on_assigned(tps))), **settings
+        )
+        poll, self._polled = reader.poll, asyncio.Semaphore(0)
+
+        async def poll_unless_calling(**options):
+            if all(call.done() for call in calls):
+                return await poll(**options)
+            await asyncio.sleep(0)
+            self._polled.release()
+            return []
+
+        reader.poll = poll_unless_calling
+        return reader
+
+    async def bounds(self, topic):
+        for _ in range(2 if self._polled else 0):
+            await self._polled.acquire()
+        return await super().bounds(topic)
+
+
+async def test_a_runner_is_not_ready_while_it_asks_where_its_partitions_end():
+    log = SlowBounds()
+    for entry in SagaEntry(0, Kind.STARTED), SagaEntry(1, Kind.STUCK, "flight", "no refund"):
+        log.write("trips", entry.to_json(), b"s1")
+    runner = runner_of(log, Services(log))
+    async with running(runner):
+        assert runner.stuck() == {"s1": "flight: no refund"}
