@@ -18,7 +18,7 @@ from uuid import UUID
 from pydantic import BaseModel, ValidationError
 from pydantic_core import to_json
 
-from odradek.client.json_types.hints import field_hints, parts_of
+from odradek.client.json_types.hints import field_hints, is_model, parts_of
 from odradek.client.json_types.reading import quick_reader_of
 from odradek.client.json_types.unions import shape_of
 from odradek.client.json_types.writing import CACHED_CLASSES, field_names, plain, plain_key
@@ -31,6 +31,7 @@ _COLLECTIONS: Final = (list, tuple, deque, *_SETS)
 _CHANGED: Final = "would be read back with another value"
 
 _reader_of: Final = lru_cache(CACHED_CLASSES)(quick_reader_of)
+_is_model: Final = lru_cache(CACHED_CLASSES)(is_model)
 
 
 def check(sent: Any, data: bytes) -> None:
@@ -102,6 +103,8 @@ class _Comparison:
     def compare(self, sent: Any, back: Any, at: str, is_untyped: bool) -> None:
         """Raise TypeError at the first difference."""
         kind: Any = type(sent)
+        if sent is back and isinstance(sent, Enum):
+            return
         if field_names(kind) is not None:
             self._compare_objects(sent, back, at, is_untyped)
         elif isinstance(sent, _COLLECTIONS) and isinstance(back, _COLLECTIONS) and len(sent) == len(back):
@@ -128,9 +131,11 @@ class _Comparison:
             one, other = getattr(sent, name, None), getattr(back, name, None)
             if (type(one) not in _COMPARABLE or one != other) and not _is_raw_default(sent, name, other):
                 self.compare(one, other, f"{at}.{name}", has_untyped_part)
-        if hasattr(kind, "model_fields"):
-            self.compare(sent.model_extra, back.model_extra, f"{at}.model_extra", is_untyped=True)
-            _compare_private(sent, back, at)
+        if _is_model(kind):
+            if sent.model_extra or back.model_extra:
+                self.compare(sent.model_extra, back.model_extra, f"{at}.model_extra", is_untyped=True)
+            if sent.__private_attributes__:
+                _compare_private(sent, back, at)
         return None
 
     def _compare_dicts(
