@@ -4,8 +4,9 @@ import csv
 import io
 import json
 import random
-from functools import lru_cache
+from functools import cache
 
+_COMPACT = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"))
 _CITIES = "Prague", "São Paulo", "Zürich", "Kraków", "東京", "New York", "Αθήνα", "Oslo"
 _WORDS = [
     "leave",
@@ -60,7 +61,7 @@ def _order(number, chance):
     }
 
 
-@lru_cache(maxsize=2)
+@cache
 def orders(count):
     """Dicts with nine fields, whose `id` counts from 0. As JSON, they have about 210 bytes on average."""
     chance = random.Random(count)
@@ -68,10 +69,10 @@ def orders(count):
 
 
 def as_json(value):
-    return json.dumps(value, ensure_ascii=False, separators=(",", ":")).encode()
+    return _COMPACT.encode(value).encode()
 
 
-@lru_cache(maxsize=2)
+@cache
 def records(count):
     """The key and the value of each order."""
     return [(order["customer"].encode(), as_json(order)) for order in orders(count)]

@@ -1,5 +1,6 @@
 """Loads on the HTTP API. Each returns the CPU seconds of the node, or of the module `json` for the same bodies."""
 
+import gc
 import json
 import time
 from contextlib import closing
@@ -27,6 +28,7 @@ def _post(side, method, body):
 
 
 def _cpu_s(function, argument):
+    gc.freeze()  # the collector would otherwise walk through all orders of the run
     began_s = time.thread_time()
     function(argument)
     return time.thread_time() - began_s

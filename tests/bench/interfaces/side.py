@@ -71,7 +71,7 @@ class Side(Stage):
 
     def fill(self, topic, records):
         if records:
-            settings = {"enable.idempotence": True, "queue.buffering.max.messages": 0, "batch.size": 65536}
+            settings = {"queue.buffering.max.messages": 0, "batch.size": 65536}
             producer = Producer({"bootstrap.servers": self.server.bootstrap, **settings})
             for key, value in records:
                 producer.produce(topic, value, key)
