@@ -37,18 +37,22 @@ def commit_each(side, count):
     return _read(side, "commit_each", count, contents.values(count))
 
 
-def accept_each(side, count):
-    drain = _drain_amqp_queue if side.is_peer else _drain_native_queue
-    cpu_s, found = drain(side, side.new_name(), count)
+def accept_each(side, count, waits):
+    """`waits` for each accept to be stored, which AMQP cannot do."""
+    queue = side.new_name()
+    if side.is_peer:
+        cpu_s, found = _drain_amqp_queue(side, queue, count)
+    else:
+        cpu_s, found = _drain_native_queue(side, queue, count, waits)
     expect_same(found, contents.values(count))
     return cpu_s
 
 
-def _drain_native_queue(side, queue, count):
+def _drain_native_queue(side, queue, count, waits):
     with Admin(side.grpc_address) as admin:
         admin.create_queue(queue, partition_count=1)
         side.fill(queue, [(None, value) for value in contents.values(count)])
-        result = side.call("accept_each", queue=queue, count=count, credit=CREDIT)
+        result = side.call("accept_each", queue=queue, count=count, credit=CREDIT, waits=waits)
         counts = admin.describe_queue(queue).counts
         assert counts.ready == counts.in_progress == counts.backing_off == 0, counts
         admin.delete_queue(queue)

@@ -51,21 +51,22 @@ class Comparison(NamedTuple):
 
 _MANY, _FILE, _ENCODED = (20_000, 200_000), (10_000, 100_000), (5000, 50_000)
 _OF_A_RECORD = {"counted": "bytes", "unit": "ms"}
+
+
+def _queue(name, method, sizes, target):
+    words = f"Loop over a `QueueConsumer` with `{method}`"
+    measure = partial(client_loads.accept_each, waits=method == "accept")
+    return Comparison(f"queue-{name}", words, measure, "pika", sizes, target, "messages")
+
+
 _CLIENT = [
     Comparison("loop-plain", "Loop over a `Consumer`", client_loads.loop, CONFLUENT, _FILE, 2),
     Comparison("loop-json", "The loop with a deserializer", client_loads.loop_json, CONFLUENT, _FILE, 2),
     Comparison(
         "commit", "The loop with a `commit` each", client_loads.commit_each, CONFLUENT, (100, 1000), 3
     ),
-    Comparison(
-        "queue",
-        "Loop over a `QueueConsumer`",
-        client_loads.accept_each,
-        "pika",
-        (1000, 10_000),
-        2,
-        "messages",
-    ),
+    _queue("nowait", "accept_nowait", (1000, 10_000), target=2),
+    _queue("accept", "accept", (100, 1000), target=None),
     Comparison("send", "`Producer.send`", client_loads.send, CONFLUENT, _FILE, 2.5),
     Comparison(
         "publish",

@@ -40,12 +40,13 @@ def commit_each(address, topic, count):
 
 
 @timed
-def accept_each(address, queue, count, credit):
+def accept_each(address, queue, count, credit, waits):
     values = []
     with QueueConsumer(address, queue, credit=credit) as consumer:
+        accept = consumer.accept if waits else consumer.accept_nowait
         for message in islice(consumer, count):
             values.append(message.value)
-            consumer.accept(message)
+            accept(message)
     return values
 
 

@@ -10,7 +10,7 @@ from tests.bench.interfaces.loads import COMPARISONS
 from tests.bench.interfaces.side import expect_same
 from tests.support.places import ROOT
 
-_OF_EACH_KIND = "loop-json,queue,send,produce-csv,encode-protobuf,consume-json,http,amqp"
+_OF_EACH_KIND = "loop-json,queue-nowait,send,produce-csv,encode-protobuf,consume-json,http,amqp"
 
 
 @pytest.mark.parametrize(
@@ -48,7 +48,7 @@ def _samples(ours, theirs):
 
 def test_a_target_limits_the_cost_at_each_size():
     text = suite.tables(loads.scenarios(1), _samples([8, 8.4], [4, 4]), is_judged=True)
-    verdicts = [line.split("|")[-2].strip() for line in text.splitlines() if "`QueueConsumer`" in line]
+    verdicts = [line.split("|")[-2].strip() for line in text.splitlines() if "`accept_nowait`" in line]
     assert verdicts == ["cost ≤ 2: yes", "cost ≤ 2: NO"]
 
 
