@@ -8,7 +8,7 @@ import pytest
 from tests.support.random_schemas import RandomAvro, RandomProtobuf
 
 from odradek.proto.schemas.decoding.wire import to_json
-from odradek.proto.schemas.encoding.wire import Unencoded, WriterSchema, from_json
+from odradek.proto.schemas.encoding.wire import Encoded, Unencoded, WriterSchema, from_json
 from odradek.proto.schemas.schema import Schema
 
 ROUNDS = pytest.mark.parametrize("rounds", [1, pytest.param(20, marks=pytest.mark.long)])
@@ -21,7 +21,10 @@ def printed(schema, payloads):
 
 
 def written(schema, texts):
-    found = from_json(WriterSchema(1, schema), [Unencoded(text.encode()) for text in texts])
+    found = [
+        Encoded(*one)
+        for one in from_json(WriterSchema(1, schema), [Unencoded(text.encode()) for text in texts])
+    ]
     for text, one in zip(texts, found, strict=True):
         assert not one.error, (schema.text, text, one.error)
     return [one.data.removeprefix(b"\0\0\0\0\1") for one in found]
@@ -109,7 +112,10 @@ def test_json_is_valid_if_the_library_says_so(rounds):
         schema = {"allOf": [random_json_schema(chance)], "$defs": {"short": {"maxLength": 1}}}
         values = [random_json(chance) for _ in range(15)]
         target = WriterSchema(1, Schema("JSON", json.dumps(schema)))
-        found = from_json(target, [Unencoded(json.dumps(value).encode()) for value in values])
+        found = [
+            Encoded(*one)
+            for one in from_json(target, [Unencoded(json.dumps(value).encode()) for value in values])
+        ]
         is_valid = jsonschema.Draft202012Validator(schema).is_valid
         for value, one in zip(values, found, strict=True):
             assert (not one.error) == is_valid(value), (seed, schema, value, one.error)

@@ -3,11 +3,14 @@
 import json
 from collections import Counter
 from decimal import Decimal, InvalidOperation
+from json.encoder import encode_basestring
 from typing import Any, Final, NoReturn
 
 EXPONENT_MAX: Final = 1000
 """A short number with a huge exponent would take gigabytes once its digits are spelled out."""
 
+quoted: Final = encode_basestring
+"""Print a string, and escape only what JSON demands."""
 _plain: Final = json.JSONEncoder(ensure_ascii=False).encode
 
 
@@ -17,8 +20,10 @@ class Scientific(Decimal):
 
 def dumps(value: Any) -> str:
     """Print a value on one line, without spaces."""
+    if type(value) is str:
+        return quoted(value)
     if isinstance(value, dict):
-        return "{" + ",".join([f"{_plain(name)}:{dumps(one)}" for name, one in value.items()]) + "}"
+        return "{" + ",".join([f"{quoted(name)}:{dumps(one)}" for name, one in value.items()]) + "}"
     if isinstance(value, list):
         return "[" + ",".join([dumps(one) for one in value]) + "]"
     if isinstance(value, Decimal):
@@ -32,8 +37,11 @@ def loads(text: str) -> Any:
 
 
 def _number(text: str) -> Decimal:
+    has_exponent = "e" in text or "E" in text
+    if not has_exponent and len(text) <= EXPONENT_MAX:
+        return Decimal(text)
     try:
-        number = Scientific(text) if "e" in text.lower() else Decimal(text)
+        number = Scientific(text) if has_exponent else Decimal(text)
         if -EXPONENT_MAX <= int(number.as_tuple().exponent) <= EXPONENT_MAX:
             return number
     except InvalidOperation:

@@ -6,7 +6,15 @@ from contextlib import closing
 import pytest
 
 from odradek.proto.schemas.decoding.wire import to_json
-from odradek.proto.schemas.encoding.wire import InputForm, Unencoded, WriterSchema, encode_all, from_json
+from odradek.proto.schemas.encoding import cells
+from odradek.proto.schemas.encoding.wire import (
+    Encoded,
+    InputForm,
+    Unencoded,
+    WriterSchema,
+    encode_all,
+    from_json,
+)
 from odradek.proto.schemas.schema import Schema, SchemaError
 from odradek.proto.schemas.worker import SchemaWorker
 
@@ -29,7 +37,7 @@ def with_default(kind, default):
 
 
 def encoded(schema, text, form=InputForm.JSON, message=""):
-    return from_json(WriterSchema(1, schema, message), [Unencoded(text.encode(), form)])[0]
+    return Encoded(*from_json(WriterSchema(1, schema, message), [Unencoded(text.encode(), form)])[0])
 
 
 def stored(schema, text, form=InputForm.JSON, message=""):
@@ -238,6 +246,36 @@ def test_cells_and_keys_are_read_as_their_types_demand():
     assert keys == ['"anna"', '"anna"', '"42"']
     assert stored(avro(["string", "long"]), "42", InputForm.KEY) == "42"
     assert "not JSON" in stored(avro("string"), '"anna', InputForm.KEY)
+
+
+WIDE = {
+    "avro": avro(record(n="int", ok="boolean", p=PRICE, note=["null", "string"], s="string")),
+    "json": Schema("JSON", json.dumps({
+        "properties": {
+            "n": {"enum": [7]}, "ok": {"oneOf": [{"type": "null"}, {"type": "boolean"}]}, "p": {"type": "number"},
+            "s": {"type": "string"},
+        },
+        "required": ["note", "s"],
+    })),
+    "protobuf": Schema(
+        "PROTOBUF",
+        """message M { enum E { A = 7; } required E n = 1; optional bool ok = 2; optional double p = 3;
+        optional string note = 4; required string s = 5; }""",
+    ),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("name", WIDE)
+def test_a_row_is_written_at_the_first_attempt(name, monkeypatch):
+    """Each refusal of a cell costs the whole row again."""
+    monkeypatch.setattr(cells._Column, "readings", lambda _, cell: pytest.fail(f"{cell!r} was refused"))
+    row = {"n": "7", "ok": "TRUE", "p": "1.50", "note": "", "s": ""}
+    assert '"ok":true' in stored(WIDE[name], json.dumps(row), InputForm.ROW)
+
+
+def test_a_cell_that_fits_as_no_string_is_read_again_as_json():
+    schema = avro(record(a=["bytes", "int"], b=["bytes", "int"]))
+    assert stored(schema, '{"a":"1234","b":"7"}', InputForm.ROW) == '{"a":"1234","b":7}'
 
 
 @pytest.mark.ci

@@ -151,7 +151,7 @@ def test_an_enum_whose_zero_is_not_first_keeps_apart_the_zero_and_the_default_th
     for one in schema, serialized:
         assert [text for text, _ in to_json(one, payloads, 1000)] == lines
     written = from_json(WriterSchema(1, schema), [Unencoded(line.encode()) for line in lines])
-    assert [one.data[5:] for one in written] == payloads
+    assert [data[5:] for data, _ in written] == payloads
     assert identity(serialized) == identity(schema)
     assert "alias" not in render(serialized)
     assert not incompatibilities(proto("message M { E e = 1; enum E { A = 1; Z = 0; B = 2; } }"), schema)

@@ -13,6 +13,7 @@ from typing import Any, Final
 from odradek.proto.schemas.avro import parse
 from odradek.proto.schemas.decoding.avro import RECORDS, AvroData, branch_name, lateness
 from odradek.proto.schemas.encoding import avro_logical, values
+from odradek.proto.schemas.encoding.cells import ColumnKind, has_json_word
 from odradek.proto.schemas.encoding.values import Misfit, inside, listed, wrong, zigzag
 from odradek.proto.schemas.schema import Schema
 
@@ -28,6 +29,32 @@ def writer(schema: Schema, *, for_cells: bool = False) -> Write:
     if parsed.type == "bytes":  # Confluent's serializers write these without a length.
         return partial(avro_logical.bytes_of, schema=parsed)
     return partial(_whole, _Writers(for_cells=for_cells).of(parsed))
+
+
+def column_kind(schema: Schema, name: str) -> ColumnKind:
+    """Return which readings of a cell may fit the field `name`, in any type that a row may be."""
+    holders = [one for one in _branches(parse(schema)) if one.type in (*RECORDS, "map")]
+    fields = [one.fields_dict[name] for one in holders if one.type in RECORDS and name in one.fields_dict]
+    types = [field.type for field in fields] + [one.values for one in holders if one.type == "map"]
+    branches = [branch for one in types for branch in _branches(one)]
+    if not branches:
+        return ColumnKind()
+    return ColumnKind(
+        may_be_string=any(map(_may_take_json_as_string, branches)),
+        may_be_missing=len(fields) < len(holders) or any(field.has_default for field in fields),
+        may_be_null=any(branch.type == "null" for branch in branches),
+    )
+
+
+def _branches(schema: Any) -> list[Any]:
+    return list(schema.schemas) if schema.type == "union" else [schema]
+
+
+def _may_take_json_as_string(schema: Any) -> bool:
+    """Times and the names of infinite numbers are strings too, but none of them spells JSON."""
+    if schema.type in ("bytes", "fixed"):
+        return not avro_logical.is_decimal(schema)
+    return has_json_word(schema.symbols) if schema.type == "enum" else bool(schema.type == "string")
 
 
 def _whole(write: Write, value: Any) -> bytes:
@@ -63,8 +90,10 @@ class _Writers:
                 return partial(_enum, {symbol: zigzag(index) for index, symbol in enumerate(schema.symbols)})
             case "string":
                 return _uuid_string if logical == "uuid" else _string
+            case "int" | "long" if logical:
+                return partial(_count, _RANGES[schema.type], logical, self._for_cells)
             case "int" | "long":
-                return partial(_integer, _RANGES[schema.type], logical, self._for_cells)
+                return partial(_integer, _RANGES[schema.type])
             case "float" | "double":
                 return partial(_float, _LAYOUTS[schema.type])
             case "bytes" | "fixed":
@@ -96,7 +125,10 @@ class _Record:
             value = inside("@branches", _with_branches, value, value.get("@branches", {}))
         parts = []
         for name, write in self.fields.items():
-            parts.append(inside(name, write, value[name]) if name in value else self._default(name))
+            try:
+                parts.append(write(value[name]) if name in value else self._default(name))
+            except Misfit as misfit:
+                raise misfit.within(name) from None
         return b"".join(parts)
 
     def _check_names(self, value: dict[str, Any]) -> None:
@@ -111,12 +143,12 @@ class _Record:
         if name not in self._default_bytes:
             field = self._schema.fields_dict[name]
             if not field.has_default:
-                raise Misfit("is missing, and has no default", name)
+                raise Misfit("is missing, and has no default")
             try:
                 default = values.parsed(json.dumps(field.default))
                 self._default_bytes[name] = self._defaults.of(field.type)(default)
             except Misfit as misfit:
-                raise Misfit(f"is missing, and its default in the schema {misfit.reason}", name) from None
+                raise Misfit(f"is missing, and its default in the schema {misfit.reason}") from None
         return self._default_bytes[name]
 
 
@@ -159,9 +191,12 @@ class _Union:
             return zigzag(self._null)
         if type(value) is _InBranch:
             return self._in_branch(value)
+        candidates = self._candidates(value)
+        if len(candidates) == 1:
+            return zigzag(candidates[0]) + self._writers[candidates[0]](value)
         fits: dict[int, bytes] = {}
         misfits: dict[int, Misfit] = {}
-        for index in self._candidates(value):
+        for index in candidates:
             try:
                 fits[index] = self._writers[index](value)
             except Misfit as misfit:
@@ -200,8 +235,6 @@ class _Union:
         return not is_as_written, printed != value, lateness(branch)
 
     def _refusal(self, value: Any, misfits: dict[int, Misfit]) -> Misfit:
-        if len(misfits) == 1:
-            return misfits.popitem()[1]
         if type(value) is dict and self._records:
             fields_of = {name: self._branches[index].fields_dict for name, index in self._records.items()}
             return misfits[self._records[values.closest(value, fields_of)]]
@@ -242,10 +275,15 @@ def _uuid_string(value: Any) -> bytes:
     return _string(value)
 
 
-def _integer(allowed: range, logical: str, is_cell: bool, value: Any) -> bytes:
+def _integer(allowed: range, value: Any) -> bytes:
+    return zigzag(values.as_integer(value, allowed))
+
+
+def _count(allowed: range, logical: str, is_cell: bool, value: Any) -> bytes:
+    """Write an integer that has a logical type, such as a date."""
     if is_cell and values.is_number(value):
         avro_logical.check_count_in_cell(value, logical)
-    return zigzag(values.as_integer(avro_logical.number_of(value, logical), allowed))
+    return _integer(allowed, avro_logical.number_of(value, logical))
 
 
 def _float(layout: str, value: Any) -> bytes:

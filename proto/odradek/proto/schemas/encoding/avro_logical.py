@@ -40,10 +40,18 @@ _YEAR_10000_S: Final = 253_402_300_800
 
 
 def logical_type_of(schema: Any) -> str:
-    """Return the logical type. Debezium marks its dates only with a name of Kafka Connect."""
+    """Return the logical type, or "". Debezium marks its dates only with a name of Kafka Connect."""
     if schema.get_prop("logicalType") is None and schema.get_prop("connect.name") in _CONNECT_DATES:
         return _CONNECT_DATE
-    return str(schema.get_prop("logicalType"))
+    return str(schema.get_prop("logicalType") or "")
+
+
+def is_decimal(schema: Any) -> bool:
+    """Return whether a type `bytes` or `fixed` is written as a number."""
+    logical, scale = schema.get_prop("logicalType"), schema.get_prop("scale") or 0
+    return logical == "big-decimal" or (
+        logical == "decimal" and isinstance(scale, int) and abs(scale) <= SCALE_MAX
+    )
 
 
 def number_of(value: Any, logical: str) -> Any:
@@ -108,12 +116,11 @@ def _ticks(text: str, kind: str, digits: int) -> int:
 def bytes_of(value: Any, schema: Any) -> bytes:
     """Convert a value of the type `bytes` or `fixed`."""
     logical = schema.get_prop("logicalType")
-    scale = schema.get_prop("scale") or 0
     size = schema.size if schema.type == "fixed" else None
-    if logical == "decimal" and isinstance(scale, int) and abs(scale) <= SCALE_MAX:
-        return _decimal(value, scale, schema.get_prop("precision"), size)
     if logical == "big-decimal":
         return _big_decimal(value)
+    if is_decimal(schema):
+        return _decimal(value, schema.get_prop("scale") or 0, schema.get_prop("precision"), size)
     if logical == "uuid" and size == 16:
         return uuid_of(value).bytes
     if logical == "duration" and size == 12:

@@ -17,10 +17,10 @@ from typing import Any, Final
 import re2
 
 from odradek.proto.schemas import exact_json
+from odradek.proto.schemas.encoding.cells import ColumnKind
 from odradek.proto.schemas.encoding.values import (
     Misfit,
     inside,
-    is_number,
     listed,
     shown,
     unknown_field,
@@ -38,21 +38,61 @@ _BOUNDS: Final[dict[str, tuple[Callable[[Any, Any], bool], str]]] = {
     "multipleOf": (lambda number, step: number % step == 0, "a multiple of"),
 }
 _CACHED_PATTERNS: Final = 512
+_CACHED_SUBSCHEMAS: Final = 16_384
+_CHOICES: Final = ("anyOf", "oneOf")
+
+_Check = Callable[[Subschema, Any], None]
 
 
 def validate(schema: Subschema, value: Any) -> None:
     """Raise Misfit if the value is not valid."""
+    kind: type = type(value)
+    for check, part in _checks(schema, kind):
+        check(part, value)
+
+
+@lru_cache(_CACHED_SUBSCHEMAS)
+def _checks(schema: Subschema, kind: type) -> list[tuple[_Check, Subschema]]:
+    """Return the checks that a value of a Python type may fail, each with the part of the schema that asks for it."""
+    name = _TYPES.get(kind, "number")
+    checks: list[tuple[_Check, Subschema]] = []
     for part in conjuncts(schema):
-        _check_type(part, value)
-        if type(value) is dict:
-            _check_object(part, value)
-        elif type(value) is list:
-            _check_array(part, value)
-        elif type(value) is str:
-            _check_string(part, value)
-        elif is_number(value):
-            _check_number(part, value)
-        _check_choices(part, value)
+        allowed = part.get("type", {name})
+        if "enum" in part or not (name in allowed or (kind is int and "integer" in allowed)):
+            checks.append((_check_type, part))
+        if name in _OF_TYPE and part.keys() - {"type", "enum", "allOf"}:
+            checks.append((_OF_TYPE[name], part))
+        if part.keys() & {*_CHOICES, "not", "if"}:
+            checks.append((_check_choices, part))
+    return checks
+
+
+def column_kind(schema: Subschema, name: str) -> ColumnKind:
+    """Return which readings of a cell may fit the property `name`."""
+    parts = conjuncts(schema)
+    own = [
+        one
+        for part in parts
+        for one in _schemas_of(part, name) or [part.get("additionalProperties", ANYTHING)]
+    ]
+    return ColumnKind(
+        may_be_string=all(_may_be(one, "string") for one in own),
+        may_be_missing=not any(name in part.get("required", ()) for part in parts),
+        may_be_null=all(_may_be(one, "null") for one in own),
+    )
+
+
+def _may_be(schema: Subschema, kind: str, outer: tuple[Subschema, ...] = ()) -> bool:
+    """Return False if no string, or if null, can be valid. `outer` has the choices that have led here."""
+    for part in conjuncts(schema) if schema not in outer else ():
+        if kind not in part.get("type", {kind}):
+            return False
+        if "enum" in part and not any(_TYPES.get(type(json.loads(one))) == kind for one in part["enum"]):
+            return False
+        for keyword in part.keys() & _CHOICES:
+            if not any(_may_be(one, kind, (*outer, schema)) for one in part[keyword]):
+                return False
+    return True
 
 
 def _misfit(schema: Subschema, value: Any) -> Misfit | None:
@@ -80,7 +120,7 @@ def _check_type(schema: Subschema, value: Any) -> None:
 
 
 def _check_choices(schema: Subschema, value: Any) -> None:
-    for keyword in schema.keys() & {"anyOf", "oneOf"}:
+    for keyword in schema.keys() & _CHOICES:
         misfits = [misfit for one in schema[keyword] if (misfit := _misfit(one, value))]
         fitting = len(schema[keyword]) - len(misfits)
         if not fitting:
@@ -160,14 +200,31 @@ def _check_object(schema: Subschema, value: dict[str, Any]) -> None:
 def _check_property(schema: Subschema, name: str, value: Any) -> None:
     if "propertyNames" in schema and (misfit := _misfit(schema["propertyNames"], name)):
         raise Misfit(f"has a name that {misfit.reason}", name)
-    named = schema.get("properties", {})
-    own = [
-        one for pattern, one in schema.get("patternProperties", {}).items() if _compiled(pattern).search(name)
-    ]
-    if name in named:
-        own.append(named[name])
-    other = schema.get("additionalProperties", ANYTHING)
-    if not own and other is NOTHING:
-        raise unknown_field(name, "the schema", named)
-    for one in own or [other]:
-        inside(name, validate, one, value)
+    own = _schemas_of(schema, name)
+    if not own:
+        own = [schema.get("additionalProperties", ANYTHING)]
+        if own[0] is NOTHING:
+            raise unknown_field(name, "the schema", schema.get("properties", {}))
+    try:
+        for one in own:
+            validate(one, value)
+    except Misfit as misfit:
+        raise misfit.within(name) from None
+
+
+def _schemas_of(schema: Subschema, name: str) -> list[Subschema]:
+    """Return the schemas that an object's schema has for a property, by a pattern or by its name."""
+    own = []
+    if "patternProperties" in schema:
+        own = [one for pattern, one in schema["patternProperties"].items() if _compiled(pattern).search(name)]
+    if name in schema.get("properties", ()):
+        own.append(schema["properties"][name])
+    return own
+
+
+_OF_TYPE: Final[dict[str, _Check]] = {
+    "object": _check_object,
+    "array": _check_array,
+    "string": _check_string,
+    "number": _check_number,
+}

@@ -5,8 +5,9 @@ The library's parser is not used: it drops what is not base64, cuts 1.5 to the e
 from __future__ import annotations
 
 import re
-from functools import lru_cache
-from typing import Any, Final
+from collections.abc import Callable
+from functools import lru_cache, partial
+from typing import Any, Final, NamedTuple
 
 from google.protobuf.descriptor import FieldDescriptor as Field
 from google.protobuf.message import DecodeError, EncodeError
@@ -14,6 +15,7 @@ from google.protobuf.message_factory import GetMessageClass
 
 from odradek.proto.schemas.decoding.protobuf import file_of_records, has_own_form, is_decimal, is_wrapper
 from odradek.proto.schemas.encoding import values
+from odradek.proto.schemas.encoding.cells import ColumnKind, has_json_word
 from odradek.proto.schemas.encoding.values import Misfit, inside, listed, shown, wrong, zigzag
 from odradek.proto.schemas.protobuf.late_zeros import pool_for_records
 from odradek.proto.schemas.protobuf.numbering import places
@@ -46,6 +48,18 @@ _VALUE_FIELDS: Final = {
     list: "list_value",
 }
 _CACHED_TYPES: Final = 1024
+_CACHED_FIELDS: Final = 16_384
+
+
+class _Slot(NamedTuple):
+    """What is needed to fill a field. Asking its descriptor for each value would cost more than the filling."""
+
+    field: Any
+    fill: Callable[[Any, Any], None]
+    """Takes the message and the value."""
+    holds_null: bool
+    place: Any
+    """The field's oneof, or else the field itself. An object can give only one value for it."""
 
 
 class ProtobufWriter:
@@ -59,14 +73,25 @@ class ProtobufWriter:
         if not self._places:
             raise SchemaError("the schema has no message")
         self._types = {name: pool.FindMessageTypeByName(place.name) for name, place in self._places.items()}
-        self._outermost = [name for name, place in self._places.items() if len(place.indexes) == 1]
         self._chosen = values.type_named(chosen, self._places) if chosen else None
         if chosen and not self._chosen:
             raise SchemaError(f"the message must be {listed(self._places)}, not {shown(chosen)}")
+        outermost = [name for name, place in self._places.items() if len(place.indexes) == 1]
+        #: The messages that JSON without `@type` may be.
+        self._unnamed = [self._chosen] if self._chosen else outermost
+
+    def column_kind(self, name: str) -> ColumnKind:
+        """Return which readings of a cell may fit the field `name`, in any message that a row may be."""
+        types = [self._types[one] for one in self._unnamed]
+        fields = [slots[name].field for slots in map(_slots_of, types) if name in slots]
+        if not fields or any(map(has_own_form, types)):
+            return ColumnKind()
+        may_be_missing = len(fields) < len(types) or not all(map(_is_required, fields))
+        return ColumnKind(any(map(_may_take_json_as_string, fields)), may_be_missing, may_be_missing)
 
     def write(self, value: Any) -> bytes:
         """Return the payload. Raises Misfit."""
-        names = [self._chosen] if self._chosen else self._outermost
+        names = self._unnamed
         indexes = None
         if type(value) is dict and "@type" in value and not has_own_form(self._types[names[0]]):
             names = [self._named(value["@type"])]
@@ -81,7 +106,7 @@ class ProtobufWriter:
             except Misfit as misfit:
                 misfits[name] = misfit
         if not fits:
-            raise misfits[values.closest(value, {name: _fields_of(self._types[name]) for name in names})]
+            raise misfits[values.closest(value, {name: _slots_of(self._types[name]) for name in names})]
         # A message that is the type of a field is seldom meant for whole records.
         likely = [name for name in fits if not self._places[name].is_field] or list(fits)
         if len(likely) > 1:
@@ -102,6 +127,17 @@ class ProtobufWriter:
         raise Misfit(f"must be {listed(allowed)}, not {shown(given)}", "@type")
 
 
+def _may_take_json_as_string(field: Any) -> bool:
+    """A number may be in quotes too, but then means the same as without them."""
+    if _is_repeated(field):
+        return False
+    if field.enum_type:
+        return has_json_word(_numbers_of(field.enum_type))
+    if field.message_type and is_wrapper(field.message_type):
+        return _may_take_json_as_string(field.message_type.fields_by_name["value"])
+    return has_own_form(field.message_type) if field.message_type else field.cpp_type == Field.CPPTYPE_STRING
+
+
 def _path(indexes: tuple[int, ...]) -> bytes:
     return b"\0" if indexes == (0,) else b"".join(map(zigzag, (len(indexes), *indexes)))
 
@@ -110,8 +146,11 @@ def _without_type(value: dict[str, Any]) -> dict[str, Any]:
     return {name: one for name, one in value.items() if name != "@type"}
 
 
+_class_of: Final = lru_cache(_CACHED_TYPES)(GetMessageClass)
+
+
 def _serialized(descriptor: Any, value: Any) -> bytes:
-    message: Any = GetMessageClass(descriptor)()
+    message: Any = _class_of(descriptor)()
     _fill(message, value)
     try:
         # Equal keys must have equal bytes, also with a map in them.
@@ -205,32 +244,39 @@ def _fill_any(message: Any, value: dict[str, Any]) -> None:
 
 
 @lru_cache(_CACHED_TYPES)
-def _fields_of(descriptor: Any) -> dict[str, Any]:
+def _slots_of(descriptor: Any) -> dict[str, _Slot]:
     """Return a message's fields by each name that JSON may have for them."""
     extensions = descriptor.file.pool.FindAllExtensions(descriptor)
-    return (
+    fields = (
         {field.json_name: field for field in descriptor.fields}
         | {as_written(field.name): field for field in descriptor.fields}
         | {f"[{as_written(field.full_name)}]": field for field in extensions}
     )
+    return {
+        name: _Slot(field, _filler(field), _holds_null(field), field.containing_oneof or field)
+        for name, field in fields.items()
+    }
 
 
 def _fill_fields(message: Any, value: dict[str, Any]) -> None:
     descriptor = message.DESCRIPTOR
-    fields = _fields_of(descriptor)
+    slots = _slots_of(descriptor)
     taken: dict[Any, str] = {}
     for name, given in value.items():
-        field = fields.get(name)
-        if field is None:
+        if name not in slots:
             known = [as_written(one.name) for one in descriptor.fields]
             raise values.unknown_field(name, as_written(descriptor.full_name), known)
-        if given is None and not _holds_null(field):
+        field, fill, holds_null, place = slots[name]
+        if given is None and not holds_null:
             continue
-        rival = taken.setdefault(field.containing_oneof or field, name)
-        if rival != name:
-            why = "the same field" if fields[rival] is field else "in the same oneof"
-            raise Misfit(f"cannot be given with {rival}, which is {why}", name)
-        inside(name, _set, message, field, given)
+        if place in taken:
+            why = "the same field" if slots[taken[place]].field is field else "in the same oneof"
+            raise Misfit(f"cannot be given with {taken[place]}, which is {why}", name)
+        taken[place] = name
+        try:
+            fill(message, given)
+        except Misfit as misfit:
+            raise misfit.within(name) from None
 
 
 def _holds_null(field: Any) -> bool:
@@ -244,22 +290,34 @@ def _is_repeated(field: Any) -> bool:
     return bool(field.is_repeated if hasattr(field, "is_repeated") else field.label == field.LABEL_REPEATED)
 
 
+def _is_required(field: Any) -> bool:
+    return bool(field.is_required if hasattr(field, "is_required") else field.label == field.LABEL_REQUIRED)
+
+
 def _set(message: Any, field: Any, value: Any) -> None:
+    _filler(field)(message, value)
+
+
+@lru_cache(_CACHED_FIELDS)
+def _filler(field: Any) -> Callable[[Any, Any], None]:
+    """Return the function that puts a value into this field of a message."""
+    name = field.name
     if field.message_type is not None or _is_repeated(field):
-        _fill_container(
-            message.Extensions[field] if field.is_extension else getattr(message, field.name), field, value
-        )
-    elif field.is_extension:
-        message.Extensions[field] = _scalar(field, value)
-    else:
-        setattr(message, field.name, _scalar(field, value))
+        if field.is_extension:
+            return lambda message, value: _fill_container(message.Extensions[field], field, value)
+        return lambda message, value: _fill_container(getattr(message, name), field, value)
+    convert = _converter(field)
+    if field.is_extension:
+        return lambda message, value: message.Extensions.__setitem__(field, convert(value))
+    return lambda message, value: setattr(message, name, convert(value))
 
 
 def _fill_container(container: Any, field: Any, value: Any) -> None:
     if not _is_repeated(field):
         _fill(container, value, field)
     elif field.message_type is None:
-        container.extend([inside(at, _scalar, field, one) for at, one in enumerate(values.as_array(value))])
+        convert = _converter(field)
+        container.extend([inside(at, convert, one) for at, one in enumerate(values.as_array(value))])
     elif field.message_type.GetOptions().map_entry:
         for key, item in values.as_object(value).items():
             inside(key, _put, container, field.message_type.fields_by_name, key, item)
@@ -270,26 +328,40 @@ def _fill_container(container: Any, field: Any, value: Any) -> None:
 
 def _put(container: Any, entry: Any, text: str, value: Any) -> None:
     is_boolean = entry["key"].cpp_type == Field.CPPTYPE_BOOL
-    key = _scalar(entry["key"], {"true": True, "false": False}.get(text, text) if is_boolean else text)
+    key = _converter(entry["key"])({"true": True, "false": False}.get(text, text) if is_boolean else text)
     if key in container:
         raise Misfit("is in its map twice")
     if entry["value"].message_type is None:
-        container[key] = _scalar(entry["value"], value)
+        container[key] = _converter(entry["value"])(value)
     else:
         _fill(container[key], value)
 
 
-def _scalar(field: Any, value: Any) -> Any:
+@lru_cache(_CACHED_FIELDS)
+def _converter(field: Any) -> Callable[[Any], Any]:
+    """Return the function that converts JSON for a field that is no message."""
     kind = field.cpp_type
     if kind in _RANGES:
-        return values.as_integer(_unquoted(value), _RANGES[kind])
+        return partial(_integer, _RANGES[kind])
     if kind in _LAYOUTS:
-        return values.as_float(_unquoted(value), _LAYOUTS[kind])
+        return partial(_float, _LAYOUTS[kind])
     if kind == Field.CPPTYPE_BOOL:
-        return values.as_boolean(value)
+        return values.as_boolean
     if kind == Field.CPPTYPE_ENUM:
-        return _enum(field.enum_type, value)
-    return values.as_bytes(value) if field.type == Field.TYPE_BYTES else values.as_utf8(value).decode()
+        return partial(_enum, field.enum_type)
+    return values.as_bytes if field.type == Field.TYPE_BYTES else _string
+
+
+def _integer(allowed: range, value: Any) -> int:
+    return values.as_integer(_unquoted(value), allowed)
+
+
+def _float(layout: str, value: Any) -> float:
+    return values.as_float(_unquoted(value), layout)
+
+
+def _string(value: Any) -> str:
+    return values.as_utf8(value).decode()
 
 
 def _unquoted(value: Any) -> Any:

@@ -19,6 +19,7 @@ T = TypeVar("T")
 NOT_FINITE: Final = {"NaN": math.nan, "Infinity": math.inf, "-Infinity": -math.inf}
 _SHOWN_LENGTH: Final = 60
 _NAMES_SHOWN: Final = 10
+_ONE_BYTE: Final = [bytes([number]) for number in range(0x80)]
 
 
 class Misfit(ValueError):
@@ -28,6 +29,11 @@ class Misfit(ValueError):
         super().__init__(reason)
         self.reason = reason
         self.path = list(path)
+
+    def within(self, step: str | int) -> Misfit:
+        """Put the name of a field or the index of an item before the path."""
+        self.path.insert(0, step)
+        return self
 
     def __str__(self) -> str:
         steps = "".join(map(_step, self.path)).removeprefix(".")
@@ -44,8 +50,7 @@ def inside(step: str | int, function: Callable[..., T], *arguments: Any) -> T:
     try:
         return function(*arguments)
     except Misfit as misfit:
-        misfit.path.insert(0, step)
-        raise
+        raise misfit.within(step) from None
 
 
 def parsed(text: str) -> Any:
@@ -153,11 +158,11 @@ def as_decimal(value: Any) -> Decimal:
 
 
 def as_integer(value: Any, allowed: range) -> int:
-    if isinstance(value, Decimal) and value == int(value):
-        value = int(value)
     if type(value) is not int:
-        raise wrong("a whole number", value)
-    if value not in allowed:
+        if not isinstance(value, Decimal) or value != int(value):
+            raise wrong("a whole number", value)
+        return as_integer(int(value), allowed)
+    if not allowed.start <= value < allowed.stop:
         raise wrong(f"from {allowed[0]} to {allowed[-1]}", value)
     return value
 
@@ -166,10 +171,12 @@ def as_float(value: Any, layout: str) -> float:
     """Round a number to the `struct` layout "<f" or "<d"."""
     if type(value) is str and value in NOT_FINITE:
         return NOT_FINITE[value]
-    with suppress(OverflowError):
+    try:
         number: float = struct.unpack(layout, struct.pack(layout, float(as_decimal(value))))[0]
-        if math.isfinite(number):
-            return number
+    except OverflowError:
+        number = math.inf
+    if math.isfinite(number):
+        return number
     raise Misfit(f"is too large for a {'float' if layout == '<f' else 'double'}: {shown(value)}")
 
 
@@ -198,6 +205,8 @@ def twos_complement(number: int) -> bytes:
 def zigzag(number: int) -> bytes:
     """Encode a number as Avro does, and as the indexes of a Protobuf message are."""
     rest = (number << 1) ^ (number >> 63)
+    if rest <= 0x7F:
+        return _ONE_BYTE[rest]
     data = bytearray()
     while rest > 0x7F:
         data.append(rest & 0x7F | 0x80)

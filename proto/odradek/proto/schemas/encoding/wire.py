@@ -5,21 +5,24 @@ The work is done in a `SchemaWorker`, whose limits of time and memory hold for w
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
-from enum import Enum, auto
+from enum import IntEnum, auto
 from functools import lru_cache, partial
 from typing import Any, Final, NamedTuple
 
 from odradek.proto.schemas import exact_json
+from odradek.proto.schemas.encoding.cells import RowWriter, readings
 from odradek.proto.schemas.encoding.values import Misfit, as_utf8, parsed
 from odradek.proto.schemas.schema import CACHED_SCHEMAS, Schema, SchemaError
 from odradek.proto.schemas.worker import SchemaWorker
 
-_WriteText = Callable[[str], bytes]
+WriteText = Callable[[str], bytes]
+
+_LINE_END: Final = re.compile(r"[\r\n]\s*")
 
 
-class InputForm(Enum):
+class InputForm(IntEnum):
     """How a text stands for a value. Where it has several readings, the first that fits the schema is taken."""
 
     JSON = auto()
@@ -29,9 +32,6 @@ class InputForm(Enum):
     """A string, or else the JSON that it spells, such as a number."""
     ROW = auto()
     """A JSON object of cells. An empty cell is a missing field, or else null, or else an empty string."""
-
-
-_CELL_FORMS: Final = (InputForm.CELL, InputForm.ROW)
 
 
 class Unencoded(NamedTuple):
@@ -56,10 +56,14 @@ class WriterSchema(NamedTuple):
     message: str = ""
 
 
-async def encode_all(target: WriterSchema, texts: list[Unencoded], worker: SchemaWorker) -> list[Encoded]:
-    """Encode each text. Raises SchemaError if the schema is of no use for any."""
+async def encode_all(
+    target: WriterSchema, texts: Sequence[tuple[bytes, InputForm]], worker: SchemaWorker
+) -> list[Encoded]:
+    """Encode each text, an `Unencoded` or a pair like it. Raises SchemaError if the schema is of no use for any."""
     try:
-        return await worker.run(from_json, target, texts)
+        # Plain tuples are pickled several times faster than named ones.
+        found = await worker.run(from_json, target, [(text, form) for text, form in texts])
+        return list(map(Encoded._make, found))
     except SchemaError as error:
         if not texts:
             raise
@@ -70,82 +74,86 @@ async def encode_all(target: WriterSchema, texts: list[Unencoded], worker: Schem
     return [(await encode_all(target, [one], worker))[0] for one in texts]
 
 
-def from_json(target: WriterSchema, texts: list[Unencoded]) -> list[Encoded]:
-    """Do the work of `encode_all` in this process."""
-    _writer(target.schema, target.message, for_cells=False)  # raises for the schema, also without any text
+def from_json(target: WriterSchema, texts: Sequence[tuple[bytes, InputForm]]) -> list[tuple[bytes, str]]:
+    """Do the work of `encode_all` in this process. Return for each text its data and "", or no data and a reason."""
+    writers = _writers(target.schema, target.message)
     header = b"\0" + target.id.to_bytes(4)
     results = []
-    for one in texts:
-        write = _writer(target.schema, target.message, for_cells=one.form in _CELL_FORMS)
+    for text, form in texts:
         try:
-            results.append(Encoded(header + _payload(write, one.text.decode(), one.form)))
+            results.append((header + writers[form](text.decode()), ""))
         except Misfit as misfit:
-            results.append(Encoded(error=str(misfit)))
+            results.append((b"", str(misfit)))
         except UnicodeDecodeError as error:
-            results.append(Encoded(error=f"it is not UTF-8 at byte {error.start + 1}: save it as UTF-8"))
+            results.append((b"", f"it is not UTF-8 at byte {error.start + 1}: save it as UTF-8"))
         except RecursionError:
-            results.append(Encoded(error="it is nested too deeply"))
+            results.append((b"", "it is nested too deeply"))
     return results
 
 
 @lru_cache(CACHED_SCHEMAS)
-def _writer(schema: Schema, message: str, *, for_cells: bool) -> _WriteText:
-    # Only the worker loads the libraries.
-    from odradek.proto.schemas.encoding import avro, json_schema, protobuf
-    from odradek.proto.schemas.json_schema.parsing import parse
-
+def _writers(schema: Schema, message: str) -> dict[InputForm, WriteText]:
+    """Return the function that writes the payload of a text, for each form. Raises SchemaError."""
     if message and schema.format != "PROTOBUF":
         raise SchemaError('only a Protobuf schema has messages to choose: name an Avro record in "@type"')
+    write: WriteText
+    write_cells: WriteText
+    # Only the worker loads libraries, and of those for formats only one.
+    from msgspec.json import decode
+
     if schema.format == "JSON":
-        return partial(_checked, partial(json_schema.validate, parse(schema).root))
-    if schema.format == "AVRO":
-        write = avro.writer(schema, for_cells=for_cells)
+        from odradek.proto.schemas.encoding import json_schema
+        from odradek.proto.schemas.json_schema.parsing import parse
+
+        root = parse(schema).root
+        validate = partial(json_schema.validate, root)
+        write = write_cells = partial(_checked, validate)
+        rows = RowWriter(partial(_printed, validate), partial(json_schema.column_kind, root))
+    elif schema.format == "AVRO":
+        from odradek.proto.schemas.encoding import avro
+
+        write = partial(_converted, avro.writer(schema))
+        of_cells = avro.writer(schema, for_cells=True)
+        write_cells = partial(_converted, of_cells)
+        rows = RowWriter(of_cells, partial(avro.column_kind, schema))
     else:
-        write = protobuf.ProtobufWriter(schema, message).write
-    return lambda text: write(parsed(text))
+        from odradek.proto.schemas.encoding.protobuf import ProtobufWriter
+
+        writer = ProtobufWriter(schema, message)
+        write = write_cells = partial(_converted, writer.write)
+        rows = RowWriter(writer.write, writer.column_kind)
+    return {
+        InputForm.JSON: write,
+        InputForm.KEY: partial(_key, write),
+        InputForm.CELL: lambda text: _first_that_fits(write_cells, text, readings(text)),
+        InputForm.ROW: lambda text: rows.write(decode(text)),
+    }
+
+
+def _converted(write: Callable[[Any], bytes], text: str) -> bytes:
+    return write(parsed(text))
 
 
 def _checked(validate: Callable[[Any], None], text: str) -> bytes:
     """Keep valid JSON as it is written, but for its line ends: a key must keep its bytes to keep its partition."""
     validate(parsed(text))
-    return as_utf8(re.sub(r"[\r\n]\s*", "", text.strip()))
+    return as_utf8(_LINE_END.sub("", text.strip()))
 
 
-def _payload(write: _WriteText, text: str, form: InputForm) -> bytes:
-    if form is InputForm.ROW:
-        return _row(write, parsed(text))
-    if form is InputForm.JSON or (form is InputForm.KEY and text.lstrip().startswith(("{", "[", '"'))):
+def _printed(validate: Callable[[Any], None], value: Any) -> bytes:
+    validate(value)
+    return as_utf8(exact_json.dumps(value))
+
+
+def _key(write: WriteText, text: str) -> bytes:
+    if text.lstrip().startswith(("{", "[", '"')):
         return write(text)
-    readings = _readings(text)
-    for reading in reversed(readings) if form is InputForm.KEY else readings:
+    return _first_that_fits(write, text, readings(text)[::-1])
+
+
+def _first_that_fits(write: WriteText, text: str, choices: list[str]) -> bytes:
+    for reading in choices:
         with suppress(Misfit):
             return write(reading)
     # This raises the most helpful refusal: that of the JSON, if the text is JSON or begins as an object.
-    return write(text if text.lstrip().startswith("{") else readings[-1])
-
-
-def _readings(cell: str) -> list[str]:
-    """Return the JSON of a cell as a string, and then the cell itself if it is JSON."""
-    as_string = exact_json.dumps(cell)
-    if cell in ("TRUE", "FALSE", "True", "False"):  # as spreadsheets and data frames save them
-        return [as_string, cell.lower()]
-    try:
-        exact_json.loads(cell)
-    except ValueError:
-        return [as_string]
-    return [as_string, cell.strip()]
-
-
-def _row(write: _WriteText, cells: dict[str, str]) -> bytes:
-    """Write a row, trying the next reading of each cell that the schema refuses. The reading "" omits the field."""
-    readings = {name: _readings(cell) if cell else ["", "null", '""'] for name, cell in cells.items()}
-    starts = {name: f"{exact_json.dumps(name)}:" for name in cells}
-    while True:
-        members = [starts[name] + left[0] for name, left in readings.items() if left[0]]
-        try:
-            return write("{" + ",".join(members) + "}")
-        except Misfit as misfit:
-            left = readings.get(str(misfit.path[0]), []) if misfit.path else []
-            if len(left) < 2:
-                raise
-            del left[0]
+    return write(text if text.lstrip().startswith("{") else readings(text)[-1])
