@@ -5,12 +5,14 @@ Invariant: a record that passes can be encoded. A wrong argument would otherwise
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from itertools import repeat
-from typing import Any, Final, TypeAlias
+from operator import is_
+from typing import Any, Final, TypeAlias, TypeVar
 
 from odradek.client.errors import RecordTooLargeError
-from odradek.client.outgoing.encoding import RECORD_OVERHEAD, Entry, EntryList, size_of
+from odradek.client.outgoing.encoding import Entry, EntryList, size_of
 from odradek.client.queue_options import CheckedOptions
 from odradek.client.records import Headers, HeadersLike, check_int
 from odradek.client.serializers import converter_of, serialized
@@ -22,6 +24,8 @@ CheckedList: TypeAlias = tuple[str, int | None, EntryList, int]
 """A validated list of records: their topic, partition, content, and size in bytes."""
 HeadersOfList: TypeAlias = Iterable[HeadersLike] | Mapping[str, str | bytes | None]
 """The headers of a list of records: an item for each record, or one mapping for all."""
+
+T = TypeVar("T")
 
 _TIMESTAMP_MAX: Final = (1 << 62) - 1
 """The largest timestamp, chosen so that the delta between any two fits the 64 bits of the batch format."""
@@ -63,11 +67,10 @@ class RecordChecker:
         if timestamp_ms is None:
             timestamp_ms = wall_ms()
         else:
-            timestamp_ms = check_int("timestamp_ms", timestamp_ms, -_TIMESTAMP_MAX, _TIMESTAMP_MAX)
+            timestamp_ms = _checked_timestamp(timestamp_ms)
         size = size_of(key, value, pairs)
         if size > self._max_bytes:
-            text = f"the record has {size} bytes, and max_buffered_bytes is {self._max_bytes}"
-            raise RecordTooLargeError("MESSAGE_TOO_LARGE", text, 10)
+            raise self._too_large(size)
         return topic, partition, (timestamp_ms, key, value, pairs), size
 
     def check_many(
@@ -87,33 +90,75 @@ class RecordChecker:
             partition = check_int("partition", partition, 0)
         values = _listed("values", values)
         keys = _beside(values, "keys", keys)
-        has_extras = headers is not None or timestamps_ms is not None or self._of_key or self._of_value
-        if (
-            not has_extras
-            and options is None
-            and {*map(type, values), *map(type, keys)} <= {bytes, type(None)}
-        ):
-            # Plain bytes need no call for each record, which would cost more than the rest of sending it.
-            sizes = [
-                RECORD_OVERHEAD + len(key or b"") + len(value or b"")
-                for key, value in zip(keys, values, strict=True)
-            ]
-            if max(sizes, default=0) <= self._max_bytes:
-                entries: list[Entry] = list(zip(repeat(wall_ms()), keys, values, repeat(())))
-                return topic, partition, EntryList(entries, sizes), sum(sizes)
         if isinstance(headers, Mapping):
             headers = [headers] * len(values)
-        extras = _beside(values, "headers", headers), _beside(values, "timestamps_ms", timestamps_ms)
-        listed = EntryList([], [])
-        for value, key, pairs, timestamp_ms in zip(values, keys, *extras, strict=True):
-            try:
-                _, _, entry, size = self.check(topic, value, key, pairs, None, timestamp_ms, options=options)
-            except Exception as error:
-                error.add_note(f"this is record {len(listed.sizes)} of the list, and none of them was sent")
-                raise
-            listed.entries.append(entry)
-            listed.sizes.append(size)
-        return topic, partition, listed, sum(listed.sizes)
+        headers = _beside(values, "headers", headers)
+        timestamps_ms = _beside(values, "timestamps_ms", timestamps_ms)
+        # Field by field, because a call for each record would cost more than the rest of sending it.
+        values = _all_serialized("value", values, self._of_value)
+        keys = _all_serialized("key", keys, self._of_key)
+        pairs, sizes = _all_headers(headers, options)
+        sizes = [
+            size + len(key or b"") + len(value or b"")
+            for size, key, value in zip(sizes, keys, values, strict=True)
+        ]
+        entries: list[Entry] = list(zip(_all_timestamps(timestamps_ms), keys, values, pairs, strict=True))
+        total = sum(sizes)
+        for index, size in enumerate(sizes if total > self._max_bytes else ()):
+            if size > self._max_bytes:
+                raise _of_record(index, self._too_large(size))
+        return topic, partition, EntryList(entries, sizes), total
+
+    def _too_large(self, size: int) -> RecordTooLargeError:
+        text = f"the record has {size} bytes, and max_buffered_bytes is {self._max_bytes}"
+        return RecordTooLargeError("MESSAGE_TOO_LARGE", text, 10)
+
+
+def _of_record(index: int, error: Exception) -> Exception:
+    error.add_note(f"this is record {index} of the list, and none of them was sent")
+    return error
+
+
+def _each(convert: Callable[[Any], T], items: list[Any]) -> list[T]:
+    """Convert one field of each record. An error gets a note of the record's index."""
+    converted: list[T] = []
+    for index, item in enumerate(items):
+        try:
+            converted.append(convert(item))
+        except Exception as error:
+            _of_record(index, error)
+            raise
+    return converted
+
+
+def _all_serialized(name: str, items: list[Any], converter: Any) -> list[bytes | None]:
+    if converter is None and set(map(type, items)) <= {bytes, type(None)}:
+        return items
+    return _each(lambda item: serialized(name, item, converter), items)
+
+
+def _all_headers(items: list[Any], options: CheckedOptions | None) -> tuple[list[Headers], list[int]]:
+    """Return each record's headers, and its size without key and value. Headers that all share are checked once."""
+    is_shared = all(map(is_, items, repeat(items[0]))) if items else False
+    pairs = _each(partial(_with_options, options), items[:1] if is_shared else items)
+    sizes = [size_of(None, None, one) for one in pairs]
+    return (pairs * len(items), sizes * len(items)) if is_shared else (pairs, sizes)
+
+
+def _with_options(options: CheckedOptions | None, headers: object) -> Headers:
+    pairs = checked_headers(headers) if headers else ()
+    return pairs if options is None else options.added_to(pairs)
+
+
+def _all_timestamps(items: list[Any]) -> list[int]:
+    now_ms = wall_ms()
+    if items.count(None) == len(items):
+        return [now_ms] * len(items)
+    return _each(lambda item: now_ms if item is None else _checked_timestamp(item), items)
+
+
+def _checked_timestamp(timestamp_ms: Any) -> int:
+    return check_int("timestamp_ms", timestamp_ms, -_TIMESTAMP_MAX, _TIMESTAMP_MAX)
 
 
 def _listed(name: str, items: object) -> list[Any]:
@@ -141,7 +186,9 @@ def _check_text(name: str, text: object) -> None:
 
 def checked_headers(headers: object) -> Headers:
     """Return a mapping or pairs as pairs with values in bytes. Raises TypeError or ValueError."""
-    if isinstance(headers, Mapping):
+    if isinstance(headers, (tuple, list)):
+        pass  # the abstract classes below take long to ask
+    elif isinstance(headers, Mapping):
         headers = headers.items()
     elif isinstance(headers, str | bytes) or not isinstance(headers, Iterable):
         raise TypeError(f"{_FORMS_OF_HEADERS}, not a {type(headers).__name__}")
@@ -153,7 +200,8 @@ def checked_headers(headers: object) -> Headers:
             name, content = pair
         except (TypeError, ValueError):
             raise TypeError(f"{_FORMS_OF_HEADERS}, but it holds {header!r:.80}") from None
-        _check_text("headers: the name of a header", name)
+        if name.__class__ is not str or not name.isascii():
+            _check_text("headers: the name of a header", name)
         if content.__class__ is not bytes:
             content = _header_value(name, content)
         checked.append((name, content))

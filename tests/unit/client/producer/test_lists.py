@@ -85,6 +85,20 @@ async def test_one_wrong_record_refuses_the_whole_list(log):
     assert sum(map(len, log.written.values())) == 1
 
 
+@pytest.mark.parametrize(
+    ("error", "extras"),
+    [
+        (TypeError, {"headers": [{"a": "1"}, {"a": 1}]}),
+        (ValueError, {"timestamps_ms": [None, 2**62]}),
+        (RecordTooLargeError, {"headers": [(), {"a": bytes(1_000)}]}),
+    ],
+)
+async def test_the_record_with_a_wrong_header_or_timestamp_is_named(log, error, extras):
+    async with producer_of(log, max_buffered_bytes=1_000) as producer:
+        with pytest.raises(error, match="record 1 of the list"):
+            await producer.send_many("t", [b"a", b"b"], **extras)
+
+
 async def test_a_list_that_waits_for_room_is_not_sent_if_cancelled_and_close_fails_the_others(log):
     log.before = lambda *_: asyncio.Event().wait()
     producer = producer_of(log, max_buffered_bytes=100)
