@@ -7,19 +7,19 @@ from __future__ import annotations
 
 import csv
 import io
-import json
 import re
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache
-from itertools import chain, islice
+from itertools import chain, compress, islice
+from json.encoder import encode_basestring
 from typing import Any, Final, NamedTuple
 
 from odradek.client.cli.output.printing import complain
+from odradek.client.cli.records.columns import InputRecord
 from odradek.client.cli.records.input_format import (
     INPUT_BYTES_MAX,
     RECORD_BYTES_MAX,
-    InputRecord,
     InputTooLongError,
     Read,
     parse_timestamp,
@@ -33,7 +33,6 @@ _HEAD_LINES_MAX: Final = 100
 _HEAD_CHARACTERS_MAX: Final = 1024 * 1024
 _DECLARED_DELIMITER: Final = re.compile(r'"?sep=(.)"?[\r\n]*')
 _QUOTED: Final = re.compile(r'"[^"]*"')
-_UNDECODED: Final = re.compile("[\0\ud800-\udfff]")
 _NUMBER: Final = re.compile(r"-?[0-9][0-9.,:/ TZ+-]*")
 _WORKBOOKS: Final = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
 _FIRST_PLAUSIBLE_MS: Final = 1_000_000_000
@@ -58,11 +57,13 @@ def read_csv(
     fit the columns goes to `on_bad` instead, if that is given."""
     source = _CsvInput(Utf8Input(read, options.encoding or "utf-8").read)
     columns: _Columns | None = None
-    for number, cells in _limited_rows(source, options):
-        is_first = columns is None
+    for number, cells in _rows(source, options):
         try:
-            columns = columns or _Columns(options, cells)
-            if not (options.has_header and columns.is_header(cells, is_first=is_first)):
+            if columns is None:
+                columns = _Columns(options, cells)
+                if options.has_header:
+                    continue
+            if cells != columns.repeated_header:
                 yield columns.record(cells, number)
         except ValueError as error:
             named = ValueError(f"line {number} of the input: {error}")
@@ -76,7 +77,8 @@ class _Columns:
 
     def __init__(self, options: CsvOptions, first: list[str]) -> None:
         self._has_header = options.has_header
-        self._first = first
+        #: The row that begins each of several files that were concatenated.
+        self.repeated_header = first if options.has_header and len(first) > 1 else None
         self._names = [cell.strip() for cell in first]
         if not options.has_header:
             self._names = [str(number) for number in range(1, len(first) + 1)]
@@ -88,7 +90,11 @@ class _Columns:
                     f"two columns have the name {name!r}. Without a header row, give --no-header"
                 )
         # Data frames are saved with an unnamed first column.
-        self._named = [index for index, name in enumerate(self._names) if name or not index]
+        self._is_named = [bool(name or not index) for index, name in enumerate(self._names)]
+        self._unnamed = [index for index, is_named in enumerate(self._is_named) if not is_named]
+        self._template = _json_template(
+            list(compress(self._names, self._is_named)), has_names=options.has_header
+        )
         self._key, self._value, self._timestamp = (
             None if name is None else self._index(name)
             for name in (options.key, options.value, options.timestamp)
@@ -107,35 +113,40 @@ class _Columns:
         hint = ": the first row must name the columns" if self._has_header else ""
         raise ValueError(f"there is no column {wanted!r}, only {names:.500}{hint}")
 
-    def is_header(self, cells: list[str], *, is_first: bool) -> bool:
-        """Return whether a row is the header, or its repetition in files that were concatenated."""
-        return is_first or (len(cells) > 1 and cells == self._first)
-
     def record(self, cells: list[str], number: int) -> InputRecord:
+        if len(cells) != len(self._names) or self._unnamed:
+            self._check_cells(cells)
+        if self._value is None:
+            value = self._template % tuple(map(encode_basestring, compress(cells, self._is_named)))
+        else:
+            value = cells[self._value]
+        key = None if self._key is None else cells[self._key].encode() or None
+        timestamp_ms = None if self._timestamp is None else _time_ms(cells[self._timestamp].strip())
+        headers = (
+            tuple([(self._names[at], cells[at].encode()) for at in self._headers]) if self._headers else ()
+        )
+        return InputRecord(value.encode(), key, None, None, timestamp_ms, headers, number)
+
+    def _check_cells(self, cells: list[str]) -> None:
+        """Raise ValueError if a row lacks a column, or has a value outside of the named ones."""
         count = len(self._names)
-        if len(cells) < count or any(cell.strip() for cell in cells[count:]):
+        if len(cells) < count or any(map(str.strip, cells[count:])):
             cause = (
                 "a column is missing"
                 if len(cells) < count
                 else "quote a value that has the delimiter in it, remove a title above the header, or give --delimiter"
             )
             raise ValueError(f"this row has {len(cells)} columns, and the first has {count}: {cause}")
-        for index, name in enumerate(self._names):
-            if index and not name and cells[index].strip():
+        for index in self._unnamed:
+            if cells[index].strip():
                 raise ValueError(f"column {index + 1} has a value, but no name in the header row")
-        return InputRecord(
-            value=(self._as_json(cells) if self._value is None else cells[self._value]).encode(),
-            key=None if self._key is None else cells[self._key].encode() or None,
-            timestamp_ms=None if self._timestamp is None else _time_ms(cells[self._timestamp].strip()),
-            headers=tuple((self._names[index], cells[index].encode()) for index in self._headers),
-            number=number,
-        )
 
-    def _as_json(self, cells: list[str]) -> str:
-        row = {self._names[index]: cells[index] for index in self._named}
-        return json.dumps(
-            row if self._has_header else list(row.values()), ensure_ascii=False, separators=(",", ":")
-        )
+
+def _json_template(names: list[str], *, has_names: bool) -> str:
+    """Return a row's JSON with %s for each cell: an object, or without names an array."""
+    if not has_names:
+        return "[" + ",".join(["%s"] * len(names)) + "]"
+    return "{" + ",".join(encode_basestring(name).replace("%", "%%") + ":%s" for name in names) + "}"
 
 
 @cache
@@ -152,15 +163,16 @@ def _time_ms(text: str) -> int:
     return time_ms
 
 
-def _limited_rows(source: _CsvInput, options: CsvOptions) -> Iterator[tuple[int, list[str]]]:
+def _rows(source: _CsvInput, options: CsvOptions) -> Iterator[tuple[int, list[str]]]:
     """Yield the cells of each row that is not empty, with the number of its first line."""
     number = 1
     try:
-        for cells, last_line in _rows(_lines(source), options.delimiter):
+        reader = _reader(_lines(source), options.delimiter)
+        for cells in reader:
             source.row_bytes = 0
-            if any(cell.strip() for cell in cells):
+            if any(map(str.strip, cells)):
                 yield number, cells
-            number = last_line + 1
+            number = reader.line_num + 1
     except InputTooLongError as error:
         raise ValueError(f"line {number} of the input: {error}") from None
     except csv.Error as error:
@@ -171,8 +183,8 @@ def _limited_rows(source: _CsvInput, options: CsvOptions) -> Iterator[tuple[int,
         raise ValueError(f"line {number} of the input: {fault}") from None
 
 
-def _rows(lines: Iterator[str], delimiter: str | None) -> Iterator[tuple[list[str], int]]:
-    """Yield the cells of each row, with the number of its last line. Raises csv.Error."""
+def _reader(lines: Iterator[str], delimiter: str | None) -> Any:
+    """Return a `csv.reader` for the dialect that the first lines have."""
     head = _head(lines)
     if head and (declared := _DECLARED_DELIMITER.fullmatch(head[0])):  # Excel's first line, such as sep=;
         head[0], delimiter = "\n", delimiter or declared[1]
@@ -181,9 +193,7 @@ def _rows(lines: Iterator[str], delimiter: str | None) -> Iterator[tuple[list[st
     # People type "id, name". Otherwise spaces belong to the value.
     is_spaced = bool(rows) and 0 < rows[0].count(delimiter) == rows[0].count(f"{delimiter} ")
     csv.field_size_limit(RECORD_BYTES_MAX)
-    reader = csv.reader(chain(head, lines), delimiter=delimiter, skipinitialspace=is_spaced, strict=True)
-    for cells in reader:
-        yield cells, reader.line_num
+    return csv.reader(chain(head, lines), delimiter=delimiter, skipinitialspace=is_spaced, strict=True)
 
 
 def _head(lines: Iterator[str]) -> list[str]:
@@ -216,13 +226,22 @@ def _lines(source: _CsvInput) -> Iterator[str]:
     if data.peek(4).startswith(_WORKBOOKS):
         raise ValueError('the input is a workbook or an archive: save the sheet as "CSV UTF-8"')
     for number, line in enumerate(io.TextIOWrapper(data, "utf-8", "surrogateescape", newline=""), 1):
-        if _UNDECODED.search(line):
+        if "\0" in line or not (line.isascii() or _is_decoded(line)):
             fault, likely = ("has a zero byte", "utf-16-le") if "\0" in line else ("is not UTF-8", "cp1252")
             raise ValueError(
                 f'line {number} of the input {fault}: save the file as "CSV UTF-8", or name its'
                 f" encoding, such as --encoding {likely}"
             )
         yield line.lstrip(text_files.MARK)
+
+
+def _is_decoded(line: str) -> bool:
+    """Return whether all bytes of a line were UTF-8. The others have become surrogates."""
+    try:
+        line.encode()
+    except UnicodeEncodeError:
+        return False
+    return True
 
 
 class _CsvInput(io.RawIOBase):

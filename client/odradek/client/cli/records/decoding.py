@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import argparse
-import json
 from typing import Any, Final
 from uuid import UUID
 
+from msgspec import UNSET, Raw
+
 from odradek.client.cli.output.printing import complain
-from odradek.client.cli.records.json_lines import as_json, as_json_line
+from odradek.client.cli.records.json_output import JsonLine, as_json_lines, lines_of, printed
 from odradek.client.cli.records.record_format import RecordPrinter
 from odradek.client.cli.records.schema_cache import SchemaCache
 from odradek.client.records import ConsumerRecord
@@ -37,22 +38,37 @@ class RecordDecoder:
 
         Raises OdradekError if the registry does not answer, so that a group does not pass these records by."""
         names = [name for name in self._options.decode if records and _prints(printer, records[0], name)]
-        framed = [{name: await self._framed(record, name) for name in names} for record in records]
-        values = (value for one in framed for value in one.values())
+        framed = {
+            name: [await self._framed(one, name) if one.headers else getattr(one, name) for one in records]
+            for name in names
+        }
+        values = (data for column in framed.values() for data in column)
         found = await decode_all(values, self._schemas.schema, self._worker, _POLL_LENGTH_MAX)
-        printed = []
-        for record, its in zip(records, framed, strict=True):
-            parts = {name: found[data] for name, data in its.items() if data in found}
-            for name, one in parts.items():
-                if one.error:
+        decoded = {name: [found.get(data) for data in column] for name, column in framed.items()}
+        absent = [None] * len(records)
+        rows = list(zip(records, decoded.get("key", absent), decoded.get("value", absent), strict=True))
+        for record, key, value in rows:
+            for name, one in ("key", key), ("value", value):
+                if one and one.error:
                     complain(f"{record.message_id}: the {name} is {printable(one.error)}")
-            texts: dict[str, Any] = {name: one.json.encode() for name, one in parts.items() if one.json}
-            shown = record._replace(**texts)
-            if printer is as_json_line:
-                printed.append(_json_line(shown, parts, self._schemas.guids))
-            else:
-                printed.append(printer(shown))
-        return printed
+        if printer is not as_json_lines:
+            return printer([_with_json(*row) for row in rows])
+        lines = lines_of(records)
+        for name, column in decoded.items():
+            for line, one in zip(lines, column, strict=True):
+                if one:
+                    self._add_decoded(line, name, one)
+        return printed(lines)
+
+    def _add_decoded(self, line: JsonLine, name: str, decoded: Decoded) -> None:
+        """Put a key or value into its line of JSON as text, which keeps all digits of its numbers."""
+        if not decoded.json:
+            setattr(line, f"{name}_error", decoded.error)
+            return
+        setattr(line, name, Raw(decoded.json))
+        setattr(line, f"{name}_base64", UNSET)
+        setattr(line, f"{name}_schema_id", decoded.schema_id)
+        setattr(line, f"{name}_schema_guid", self._schemas.guids.get(decoded.schema_id, UNSET))
 
     async def _framed(self, record: ConsumerRecord, name: str) -> Any:
         """Return the key or value with its schema's id in front, also if a header names the schema by its GUID."""
@@ -68,16 +84,12 @@ class RecordDecoder:
 
 
 def _prints(printer: RecordPrinter, record: Any, name: str) -> bool:
-    return printer(record._replace(**{name: b""})) != printer(record._replace(**{name: b"x"}))
+    empty, filled = printer([record._replace(**{name: b""}), record._replace(**{name: b"x"})])
+    return empty != filled
 
 
-def _json_line(record: ConsumerRecord, parts: dict[str, Decoded], guids: dict[int, str]) -> bytes:
-    """Format a record for `-f json`. Decoded JSON is put in as text, which keeps all digits of its numbers."""
-    encode = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
-    fields = {name: encode(value) for name, value in as_json(record).items()}
-    for name, one in parts.items():
-        decoded = {name: one.json, f"{name}_schema_id": str(one.schema_id)}
-        if one.schema_id in guids:
-            decoded[f"{name}_schema_guid"] = encode(guids[one.schema_id])
-        fields |= decoded if one.json else {f"{name}_error": encode(one.error)}
-    return b"{%s}\n" % ",".join(f'"{name}":{text}' for name, text in fields.items()).encode()
+def _with_json(record: ConsumerRecord, key: Decoded | None, value: Decoded | None) -> ConsumerRecord:
+    return record._replace(
+        key=key.json.encode() if key and key.json else record.key,
+        value=value.json.encode() if value and value.json else record.value,
+    )

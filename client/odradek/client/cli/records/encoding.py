@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import argparse
-from collections import defaultdict
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Sequence
 from functools import cache
 from typing import NamedTuple
 from uuid import UUID
@@ -12,16 +11,19 @@ from uuid import UUID
 from odradek.client.cli import exits
 from odradek.client.cli.arguments.schema_choice import choice_of
 from odradek.client.cli.output.printing import complain
-from odradek.client.cli.records.input_format import InputFormat, InputRecord, LineField
+from odradek.client.cli.records.columns import InputColumns, InputRecord, LineField, indexes_by, picked
+from odradek.client.cli.records.input_format import InputFormat
 from odradek.client.cli.records.input_reader import InputBatch
 from odradek.client.cli.records.schema_cache import SchemaCache
 from odradek.client.schemas.registry import path_of
 from odradek.client.text.wording import printable
 from odradek.common import text_files
 from odradek.proto.schemas import exact_json
-from odradek.proto.schemas.encoding.wire import Encoded, InputForm, Unencoded, WriterSchema, encode_all
+from odradek.proto.schemas.encoding.wire import Encoded, InputForm, WriterSchema, encode_all
 from odradek.proto.schemas.schema import SchemaError
 from odradek.proto.schemas.worker import SchemaWorker
+
+_Text = tuple[bytes, InputForm]
 
 
 class _Wanted(NamedTuple):
@@ -55,72 +57,107 @@ class RecordEncoder:
         """Yield the encoded records. After those before one that does not fit, raise ValueError, or with --skip-bad
         call `on_bad`. Raises CommandError and OdradekError if a schema cannot be had."""
         async for batch in batches:
-            records = [self._completed(one) for one in batch.records if not self._is_blank(one)]
-            results = {part: await self._encode_part(part, records) for part in self._options.encode}
-            done: list[InputRecord] = []
-            for index, record in enumerate(records):
-                parts = {part: found[index] for part, found in results.items() if index in found}
-                try:
-                    done.append(_with_parts(record, parts))
-                except ValueError as error:
-                    refusal = ValueError(f"{self._place(batch.file, record)}{error}")
-                    if not self._options.skip_bad:
-                        yield InputBatch(batch.file, done)
-                        raise refusal from None
-                    on_bad(refusal)
-            yield InputBatch(batch.file, done)
+            records = self._completed(batch.records)
+            errors: dict[int, str] = {}
+            for part in self._options.encode:
+                records = await self._encode_part(part, records, errors)
+            count = len(records.values)
+            for index in sorted(errors):
+                refusal = ValueError(f"{self._place(batch.file, records.numbers[index])}{errors[index]}")
+                if not self._options.skip_bad:
+                    yield InputBatch(batch.file, records.taken(range(index)))
+                    raise refusal
+                on_bad(refusal)
+            yield InputBatch(
+                batch.file, records.taken([index for index in range(count) if index not in errors])
+            )
 
     async def encode_key(self, key: bytes) -> bytes:
         """Encode the key of --tombstone. Raises CommandError and OdradekError."""
-        found = (
-            await self._encode_part("key", [InputRecord(None, key)]) if "key" in self._options.encode else {}
-        )
-        if found and found[0].error:
-            raise exits.CommandError(found[0].error)
-        return found[0].data if found else key
+        errors: dict[int, str] = {}
+        records = InputColumns.of_records([InputRecord(None, key)])
+        if "key" in self._options.encode:
+            records = await self._encode_part("key", records, errors)
+        if errors:
+            raise exits.CommandError(errors[0])
+        return records.keys[0] or b""
 
-    def _is_blank(self, record: InputRecord) -> bool:
+    def _completed(self, records: InputColumns) -> InputColumns:
+        """Leave out blank lines, and apply the options that change what there is to encode."""
         options = self._options
-        is_bare_line = options.format is None and not options.whole_files and record.key is None
-        has_meaning = options.empty_is_tombstone or "value" not in options.encode
-        return is_bare_line and not has_meaning and not (record.value or b"").strip()
-
-    def _completed(self, record: InputRecord) -> InputRecord:
-        """Apply the options that change what there is to encode."""
-        options = self._options
-        if record.key is None and options.key is not None:
-            record = record._replace(key=options.key.encode(errors="surrogateescape"))
+        has_lines = options.format is None and not options.whole_files
+        if has_lines and "value" in options.encode and not options.empty_is_tombstone:
+            rows = enumerate(zip(records.keys, records.values, strict=True))
+            records = records.taken(
+                [at for at, (key, value) in rows if key is not None or (value or b"").strip()]
+            )
+        if (given := self._given_key()) is not None:
+            records = records._replace(keys=[given if key is None else key for key in records.keys])
         if options.whole_files and "value" in options.encode:
-            text = text_files.decode(record.value or b"")
-            record = record._replace(value=text.encode(errors="surrogateescape"))
-        field = _json_field(record, "value")
-        if options.empty_is_tombstone and not record.value and not (field and field.schema_id):
-            record = record._replace(value=None)
-        return record
+            texts = [text_files.decode(value or b"") for value in records.values]
+            records = records._replace(values=[text.encode(errors="surrogateescape") for text in texts])
+        if options.empty_is_tombstone:
+            values = zip(records.values, _json_fields(records, "value"), strict=True)
+            records = records._replace(
+                values=[value if value or (field and field.schema_id) else None for value, field in values]
+            )
+        return records
 
-    def _place(self, file: str, record: InputRecord) -> str:
+    def _given_key(self) -> bytes | None:
+        key: str | None = self._options.key
+        return None if key is None else key.encode(errors="surrogateescape")
+
+    def _place(self, file: str, number: int) -> str:
         unit = self._options.format.unit if isinstance(self._options.format, InputFormat) else "line"
         name = "" if file == "-" else f"{file}: "
-        return f"{name}{unit} {record.number} of the input: " if record.number else name
+        return f"{name}{unit} {number} of the input: " if number else name
 
-    async def _encode_part(self, part: str, records: list[InputRecord]) -> dict[int, Encoded]:
-        """Encode the keys or the values, and return them by the indexes of their records."""
-        groups: dict[_Wanted, dict[int, Unencoded]] = defaultdict(dict)
-        for index, record in enumerate(records):
-            if text := self._text(part, record):
-                groups[self._wanted(part, record)][index] = text
-        results: dict[int, Encoded] = {}
-        for wanted, texts in groups.items():
+    async def _encode_part(self, part: str, records: InputColumns, errors: dict[int, str]) -> InputColumns:
+        """Return the records with encoded keys or values. `errors` gets the reasons for those that do not fit."""
+        data = list(records.keys if part == "key" else records.values)
+        headers = list(records.headers)
+        # A deserializer that finds a schema's GUID in a header expects no id before the data.
+        outdated = f"__{part}_schema_id"
+        for wanted, (indexes, texts) in self._groups(part, records, data).items():
             try:
-                found = await self._encode_group(wanted, list(texts.values()))
+                found = await self._encode_group(wanted, texts)
             except exits.CommandError as error:
-                if error.exit_code != exits.NOT_FOUND or min(texts) == 0:
+                if error.exit_code != exits.NOT_FOUND or 0 in indexes:
                     raise
                 found = [Encoded(error=str(error))] * len(texts)  # The records before it are still written.
-            results.update(zip(texts, found, strict=False))
-        return results
+            for index, (encoded, why) in zip(indexes, found, strict=False):
+                data[index] = encoded
+                if why:
+                    errors.setdefault(index, why)
+                if headers[index]:
+                    headers[index] = tuple(header for header in headers[index] if header[0] != outdated)
+        records = records._replace(headers=headers)
+        return records._replace(keys=data) if part == "key" else records._replace(values=data)
 
-    async def _encode_group(self, wanted: _Wanted, texts: list[Unencoded]) -> list[Encoded]:
+    def _groups(
+        self, part: str, records: InputColumns, data: Sequence[bytes | None]
+    ) -> dict[_Wanted, tuple[list[int], list[_Text]]]:
+        """Return the indexes and the texts of the keys or values that are to be encoded, for each schema."""
+        given = self._given_key() if part == "key" else None
+        sources = (
+            records.topics,
+            _json_fields(records, part),
+            [one is None for one in data],
+            [one == given for one in data],
+        )
+        groups: dict[_Wanted, tuple[list[int], list[_Text]]] = {}
+        for (topic, field, is_null, is_option), some in indexes_by(*sources).items():
+            if is_null or (form := self._form(part, field, is_option=is_option)) is None:
+                continue
+            found = picked(data, some)
+            if field and field.is_string and field.schema_id:
+                found = [exact_json.quoted(one.decode()).encode() for one in found]
+            indexes, texts = groups.setdefault(self._wanted(part, topic, field), ([], []))
+            indexes += some
+            texts += [(one, form) for one in found]
+        return groups
+
+    async def _encode_group(self, wanted: _Wanted, texts: list[_Text]) -> list[Encoded]:
         """Return a result for each text, or none if they are written without a schema."""
         try:
             if wanted not in self._targets:
@@ -133,32 +170,22 @@ class RecordEncoder:
         start = f"the {wanted.part} does not fit schema {target.id}"
         return [Encoded(error=f"{start}: {printable(one.error)}") if one.error else one for one in found]
 
-    def _text(self, part: str, record: InputRecord) -> Unencoded | None:
-        """Return a key or value with the form that its source gives it; None if it is not to be encoded."""
+    def _form(self, part: str, field: LineField | None, *, is_option: bool) -> InputForm | None:
+        """Return the form that its source gives a key or value; None if it is not to be encoded."""
         options = self._options
-        data = getattr(record, part)
-        if data is None:
-            return None
-        if field := _json_field(record, part):
-            if field.is_string and field.schema_id:
-                return Unencoded(exact_json.dumps(data.decode()).encode())
-            return Unencoded(data, InputForm.CELL if field.is_string else InputForm.JSON)
-        is_option = (
-            part == "key" and options.key is not None and data == options.key.encode(errors="surrogateescape")
-        )
+        if field:
+            return InputForm.CELL if field.is_string and not field.schema_id else InputForm.JSON
         if options.format == "json" and not is_option:
             return None
         if options.format == "csv" and not is_option:
-            return Unencoded(
-                data, InputForm.ROW if part == "value" and options.value_column is None else InputForm.CELL
-            )
-        return Unencoded(data, InputForm.KEY if part == "key" else InputForm.JSON)
+            return InputForm.ROW if part == "value" and options.value_column is None else InputForm.CELL
+        return InputForm.KEY if part == "key" else InputForm.JSON
 
-    def _wanted(self, part: str, record: InputRecord) -> _Wanted:
+    def _wanted(self, part: str, named_topic: str | None, field: LineField | None) -> _Wanted:
         topic = self._options.topic
         if topic == "-":
-            topic = record.topic or topic
-        if field := _json_field(record, part):
+            topic = named_topic or topic
+        if field:
             is_plain_copy = field.is_copy and field.is_string and not field.schema_id
             return _Wanted(part, topic, field.schema_id, field.schema_guid, is_plain_copy)
         return _Wanted(part, topic)
@@ -218,22 +245,8 @@ class RecordEncoder:
         )
 
 
-def _json_field(record: InputRecord, part: str) -> LineField | None:
-    return record.json_fields.get(part) if record.json_fields else None
-
-
-def _with_parts(record: InputRecord, parts: dict[str, Encoded]) -> InputRecord:
-    """Return a record with its encoded key and value. Raises ValueError if one does not fit."""
-    for one in parts.values():
-        if one.error:
-            raise ValueError(one.error)
-    # A deserializer that finds a schema's GUID in a header expects no id before the data.
-    outdated = [f"__{part}_schema_id" for part in parts]
-    return record._replace(
-        key=parts["key"].data if "key" in parts else record.key,
-        value=parts["value"].data if "value" in parts else record.value,
-        headers=tuple(header for header in record.headers if header[0] not in outdated),
-    )
+def _json_fields(records: InputColumns, part: str) -> list[LineField | None]:
+    return [fields.get(part) if fields else None for fields in records.json_fields]
 
 
 @cache

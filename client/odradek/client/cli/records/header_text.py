@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import Final
 
 _IN_NAME: Final = re.compile(rb"[\x00-\x1f,=]|\\(?=x[0-9A-Fa-f]{2})")
@@ -18,9 +19,16 @@ _ESCAPED: Final = re.compile(rb"\\x([0-9A-Fa-f]{2})")
 def headers_text(headers: Sequence[tuple[str, bytes | None]]) -> bytes:
     """Format headers as `name=value,name=value`, with escapes."""
     return b",".join(
-        _escaped(_IN_NAME, name.encode()) + b"=" + (b"NULL" if value is None else _escaped(_IN_VALUE, value))
-        for name, value in headers
+        [
+            _name_text(name) + (b"NULL" if value is None else _IN_VALUE.sub(_escape, value))
+            for name, value in headers
+        ]
     )
+
+
+@lru_cache
+def _name_text(name: str) -> bytes:
+    return _IN_NAME.sub(_escape, name.encode()) + b"="
 
 
 def parse_headers(text: bytes) -> tuple[tuple[str, bytes | None], ...]:
@@ -34,8 +42,8 @@ def _parsed(text: bytes) -> tuple[str, bytes | None]:
     return _unescaped(name).decode(), None if is_absent else _unescaped(value)
 
 
-def _escaped(special: re.Pattern[bytes], data: bytes) -> bytes:
-    return special.sub(lambda found: b"\\x%02x" % found[0][0], data)
+def _escape(found: re.Match[bytes]) -> bytes:
+    return b"\\x%02x" % found[0][0]
 
 
 def _unescaped(text: bytes) -> bytes:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import time
-from collections.abc import Iterable
 from math import inf
 from typing import Final, NamedTuple
 
@@ -12,7 +11,7 @@ from odradek.client.cli import exits
 from odradek.client.cli.arguments import retention
 from odradek.client.cli.arguments.times import format_time_ms
 from odradek.client.cli.connecting.target import open_admin
-from odradek.client.cli.records.input_format import InputRecord
+from odradek.client.cli.records.columns import InputColumns, indexes_by
 from odradek.client.errors import AccessDeniedError, UnknownTopicError
 from odradek.client.text.quantities import format_duration_ms
 
@@ -40,14 +39,15 @@ class HistoryChecker:
             return False
         return self._options.topic == "-" or (await self._limit(self._options.topic)).age_ms < inf
 
-    async def check(self, records: Iterable[InputRecord]) -> None:
+    async def check(self, records: InputColumns) -> None:
         """Raise CommandError if retention would delete one of the records."""
         options = self._options
         # Files are checked twice, and what has passed before the first write must not fail later.
         now_ms = 1000 * (self._started_s if options.files else time.time())
-        for record in records:
-            time_ms = record.timestamp_ms if options.timestamp is None else options.timestamp
-            topic = record.topic if options.topic == "-" else options.topic
+        count = len(records.values)
+        times_ms = records.timestamps_ms if options.timestamp is None else [options.timestamp] * count
+        topics = records.topics if options.topic == "-" else [options.topic] * count
+        for time_ms, topic in indexes_by(times_ms, topics):
             if time_ms is None or time_ms < 0 or not topic:
                 continue
             age_ms, advice = self._limits.get(topic) or await self._limit(topic)

@@ -15,21 +15,24 @@ from __future__ import annotations
 import re
 import struct
 import time
-from collections.abc import Callable, Iterator, Mapping
-from functools import cache
-from typing import Final, NamedTuple
-from uuid import UUID
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import cache, partial
+from itertools import repeat
+from typing import Final
 
 from odradek.client.cli.arguments.times import parse_timestamp_ms
 from odradek.client.cli.output.printing import complain
+from odradek.client.cli.records.columns import InputColumns, InputRecord
 from odradek.client.cli.records.header_text import parse_headers
 from odradek.client.cli.records.record_format import split_template
-from odradek.client.cli.records.utf8_input import Utf8Input
 from odradek.common import text_files
 
 LETTERS: Final = "tpksThKSR"
 _SIZED_BY: Final = {"K": "k", "S": "s", "R": "s"}
 _CHUNK_BYTES: Final = 256 * 1024
+_CSV_DELIMITERS: Final = (b",", b";")
+#: `in` finds a number several times faster than bytes.
+_CARRIAGE_RETURN: Final = ord("\r")
 _DIGITS: Final = re.compile(rb"\s*[+-]?[0-9]{1,20}\s*")
 _MARK: Final = text_files.MARK.encode()
 #: UTF-32, or UTF-16 without a mark. Lines may be binary, but these would be cut inside their characters.
@@ -43,6 +46,8 @@ _ESCAPE_EXCESS: Final = 4
 """JSON may write a byte as six, such as \\u0000. Only two of them count towards `INPUT_BYTES_MAX`."""
 
 Read = Callable[[int], bytes]
+ParseLines = Callable[[list[bytes], Sequence[int]], InputColumns]
+"""Makes records of lines and their numbers. It raises ValueError if any of the lines is malformed."""
 
 
 class InputTooLongError(ValueError):
@@ -53,32 +58,8 @@ def too_long(what: str) -> InputTooLongError:
     return InputTooLongError(f"{what}, and a record can have at most {RECORD_BYTES_MAX >> 20} MiB")
 
 
-class LineField(NamedTuple):
-    """How a line of `-f json` has its key or its value, which --encode must know."""
-
-    is_string: bool
-    """It is a string, and the record has its content. Otherwise the record has its JSON."""
-    is_copy: bool
-    """The line has an offset, so `consume` has printed it."""
-    schema_id: int | None
-    """The schema with which `consume --decode` has decoded it."""
-    schema_guid: UUID | None
-    """The GUID of that schema. Unlike its id, it means no other schema in another registry."""
-
-
-class InputRecord(NamedTuple):
-    """One record as parsed from the input. A field that the input does not give is None."""
-
-    value: bytes | None
-    key: bytes | None = None
-    topic: str | None = None
-    partition: int | None = None
-    timestamp_ms: int | None = None
-    headers: tuple[tuple[str, bytes | None], ...] = ()
-    number: int = 0
-    """Its line in the input, or its position where a template's record is not one line. 0 for a whole file."""
-    json_fields: Mapping[str, LineField] | None = None
-    """With `-f json --encode`, the entries "key" and "value", unless they are null or bytes to be copied."""
+def _without(delimiter: bytes) -> InputTooLongError:
+    return too_long(f"there is no {shown(delimiter)} in {INPUT_BYTES_MAX >> 20} MiB")
 
 
 class InputFormat:
@@ -160,7 +141,7 @@ class InputFormat:
                 delimiter = parts[index + 1][1]
                 # If the delimiter contains the record terminator, as in %k\n%s\n, search only for the delimiter.
                 text = source.until(delimiter, b"" if self._end in delimiter else self._end)
-                if self._skips_blank and (b'"' in text or b"\r" in text):
+                if self._skips_blank and (text[:1] == b'"' or _CARRIAGE_RETURN in text):
                     odd.append((text, separator, delimiter))
                 fields[letter], separator = text, delimiter
         # Check only now that the record is consumed, so that --skip-bad continues with the next one.
@@ -170,42 +151,85 @@ class InputFormat:
 
 
 def lines_with_keys(
-    read: Read, delimiter: bytes | None, *, needs_keys: bool = False, is_json: bool = False
-) -> Iterator[InputRecord]:
+    read: Read, delimiter: bytes | None, *, needs_keys: bool = False
+) -> Iterator[InputColumns]:
     """Parse each line as a record, whose key is the text before the first delimiter, if there is one (as in kcat). With
     a delimiter, blank lines are skipped. Raises ValueError for a line without a key if `needs_keys`."""
-    source = _Buffered(read, lines=delimiter is None or b"\r" not in delimiter, is_json=is_json)
-    number = 0
+    if delimiter is None:
+        return read_lines(read, InputColumns.of_values)
+    return read_lines(read, partial(_with_keys, delimiter, needs_keys), is_text=b"\r" not in delimiter)
+
+
+def read_lines(
+    read: Read, parse: ParseLines, *, is_text: bool = True, is_json: bool = False
+) -> Iterator[InputColumns]:
+    """Yield the records of all lines that have arrived, before each further read. After the records before a malformed
+    line, raise ValueError with its number."""
+    source = _Buffered(read, is_text, is_json=is_json)
+    number = 1
     while not source.at_end():
-        number += 1
         try:
-            line = source.until(b"\n")
+            lines = source.whole_lines()
         except InputTooLongError as error:
             raise ValueError(f"line {number} of the input: {error}") from None
-        if delimiter is None:
-            yield InputRecord(line, number=number)
-            continue
-        before, found, after = line.partition(delimiter)
-        if found:
-            if b'"' in line or b"\r" in line:
-                try:
-                    _check_column(before, b"", delimiter)
-                    _check_column(after, delimiter, b"\n")
-                except ValueError as error:
-                    raise ValueError(f"line {number} of the input: {error}") from None
-            yield InputRecord(after, before, number=number)
-        elif line.strip():
-            if needs_keys:
-                raise ValueError(
-                    f"line {number} of the input has no key, which a compacted topic needs:"
-                    f" there is no {shown(delimiter)} in {shown(line)}"
-                )
-            yield InputRecord(line, number=number)
+        yield from _until_malformed(parse, lines, range(number, number + len(lines)))
+        number += len(lines)
+
+
+class _NoKeyError(ValueError):
+    """A line lacks the key that its topic needs. The text continues a sentence about the line."""
+
+
+def _until_malformed(parse: ParseLines, lines: list[bytes], numbers: range) -> Iterator[InputColumns]:
+    """Yield the records of the lines. If one is malformed, halve the list to find it."""
+    try:
+        records = parse(lines, numbers)
+    except ValueError as error:
+        if len(lines) == 1:
+            joint = " " if isinstance(error, _NoKeyError) else ": "
+            raise ValueError(f"line {numbers[0]} of the input{joint}{reason(error)}") from None
+    else:
+        yield records
+        return
+    middle = len(lines) // 2
+    yield from _until_malformed(parse, lines[:middle], numbers[:middle])
+    yield from _until_malformed(parse, lines[middle:], numbers[middle:])
+
+
+def _with_keys(
+    delimiter: bytes, needs_keys: bool, lines: list[bytes], numbers: Sequence[int]
+) -> InputColumns:
+    keys, found, values = zip(*map(bytes.partition, lines, repeat(delimiter)), strict=True)
+    if delimiter in _CSV_DELIMITERS or b"\r" in b"".join(lines):
+        _check_columns(delimiter, keys, found, values)
+    records = InputColumns.of_values(values, numbers)._replace(keys=keys)
+    if all(found):
+        return records
+    filled = [index for index, line in enumerate(lines) if found[index] or line.strip()]
+    if needs_keys and (keyless := [lines[index] for index in filled if not found[index]]):
+        raise _NoKeyError(
+            f"has no key, which a compacted topic needs: there is no {shown(delimiter)} in {shown(keyless[0])}"
+        )
+    return records._replace(
+        keys=[key if has_key else None for key, has_key in zip(keys, found, strict=True)],
+        values=[
+            value if has_key else line for value, line, has_key in zip(values, lines, found, strict=True)
+        ],
+    ).taken(filled)
+
+
+def _check_columns(
+    delimiter: bytes, keys: Sequence[bytes], found: Sequence[bytes], values: Sequence[bytes]
+) -> None:
+    for key, has_key, value in zip(keys, found, values, strict=True):
+        if has_key and (key[:1] == b'"' or value[:1] == b'"' or _CARRIAGE_RETURN in value):
+            _check_column(key, b"", delimiter)
+            _check_column(value, delimiter, b"\n")
 
 
 def _check_column(text: bytes, before: bytes, after: bytes) -> None:
     """Raise ValueError if a column was cut inside CSV quotes, or holds several rows that end in a bare CR."""
-    if (before or after) in (b",", b";") and text.startswith(b'"') and text.count(b'"') % 2:
+    if (before or after) in _CSV_DELIMITERS and text.startswith(b'"') and text.count(b'"') % 2:
         if after != b"\n":
             raise ValueError(
                 f"the quoted column {shown(text)} continues after {shown(after)}, and only -f csv reads"
@@ -256,7 +280,7 @@ def _record(fields: Mapping[str, bytes | None], number: int) -> InputRecord:
         topic=None if topic is None else topic.decode(),
         partition=_number(fields["p"], "%p", 0, 2**31) if "p" in fields else None,
         timestamp_ms=timestamp_ms,
-        headers=parse_headers(headers),
+        headers=parse_headers(headers) if headers else (),
         number=number,
     )
 
@@ -315,6 +339,8 @@ class _Buffered:
             )
         # A line end has a zero byte in UTF-16. Lines without one keep their bytes, even if these begin like its mark.
         if b"\0" in self._buffer or b"\n" not in self._buffer:
+            from odradek.client.cli.records.utf8_input import Utf8Input
+
             self._read = Utf8Input(read, start=bytes(self._buffer)).read
             self._buffer.clear()
 
@@ -334,14 +360,12 @@ class _Buffered:
         """Consume the input through the next delimiter, and return the bytes before it; at EOF, return the rest. If the
         record terminator `end` is given and comes first, consume it and raise ValueError. Raises InputTooLongError."""
         pattern, longest = _search(delimiter, end, self._lines)
-        start, bytes_max = self._position, INPUT_BYTES_MAX
+        start = self._position
         while (found := pattern.search(self._buffer, start)) is None:
             # The delimiter may start in the bytes that are already buffered.
             behind = max(0, len(self._buffer) - self._position - longest + 1)
-            if behind > bytes_max and self._is_json:
-                bytes_max = self._json_bytes_max()
-            if behind > bytes_max:
-                raise too_long(f"there is no {shown(delimiter)} in {INPUT_BYTES_MAX >> 20} MiB")
+            if behind > INPUT_BYTES_MAX:
+                raise _without(delimiter)
             if not self._more():
                 break
             start = self._position + behind
@@ -352,6 +376,25 @@ class _Buffered:
             raise ValueError(f"there is no {shown(delimiter)} in {shown(taken)}")
         # At EOF the delimiter may lack its line end.
         return taken if found else taken.removesuffix(delimiter.rstrip(b"\r\n"))
+
+    def whole_lines(self) -> list[bytes]:
+        """Consume all lines that have arrived, and wait for one if there is none. Raises InputTooLongError."""
+        searched, bytes_max = 0, INPUT_BYTES_MAX
+        while (end := self._buffer.rfind(b"\n", self._position + searched)) < 0:
+            searched = len(self._buffer) - self._position
+            if searched > bytes_max and self._is_json:
+                bytes_max = self._json_bytes_max()
+            if searched > bytes_max:
+                raise _without(b"\n")
+            if not self._more():
+                return [self._take(searched)]
+        text = self._take(end + 1 - self._position)
+        # A search for one byte is much faster than that for several.
+        if self._lines and b"\r" in text:
+            text = text.replace(b"\r\n", b"\n")
+        if self._lines and _MARK[:1] in text:
+            text = text.replace(b"\n" + _MARK, b"\n")
+        return text.split(b"\n")[:-1]
 
     def _json_bytes_max(self) -> int:
         """Return how long the JSON line in the buffer may be, given its escapes so far."""

@@ -15,13 +15,14 @@ from concurrent.futures import CancelledError
 from threading import Thread
 from typing import Any, NamedTuple
 
-from odradek.client.cli.records.input_format import INPUT_BYTES_MAX, InputRecord, Read, reason, too_long
+from odradek.client.cli.records.columns import InputColumns, InputRecord
+from odradek.client.cli.records.input_format import INPUT_BYTES_MAX, Read, reason, too_long
 from odradek.common.windows import O_BINARY
 
-#: Splits an input into records.
-Splitter = Callable[[Read], Iterator[InputRecord]]
+#: Splits an input into records. It yields them one by one if it may have to wait for input after any of them.
+Splitter = Callable[[Read], Iterator[InputRecord] | Iterator[InputColumns]]
 
-_BATCH_RECORDS = 500
+_BATCH_RECORDS = 2000
 _BATCHES_WAITING = 4
 
 
@@ -29,7 +30,7 @@ class InputBatch(NamedTuple):
     """Records that follow each other in one file, which is "-" for stdin."""
 
     file: str
-    records: list[InputRecord]
+    records: InputColumns
 
 
 async def feed(
@@ -85,13 +86,15 @@ def _check_readable(name: str) -> None:
 def _read_one(
     name: str, cut: Splitter, on_read: Callable[[int], None], hand_over: Callable[[InputBatch], None]
 ) -> None:
-    batch: list[InputRecord] = []
+    singles: list[InputRecord] = []
+
+    def hand_over_singles() -> None:
+        if singles:
+            hand_over(InputBatch(name, InputColumns.of_records(singles)))
+            singles.clear()
 
     def read(count: int) -> bytes:
-        nonlocal batch
-        if batch:
-            hand_over(InputBatch(name, batch))
-            batch = []
+        hand_over_singles()
         try:
             chunk = os.read(descriptor, count) if console is None else console.read(count)
         except OSError as error:  # such as a directory; the error lacks the file name
@@ -104,17 +107,17 @@ def _read_one(
     console = _windows_console() if name == "-" else None
     try:
         try:
-            for record in cut(read):
-                batch.append(record)
-                if len(batch) >= _BATCH_RECORDS:
-                    hand_over(InputBatch(name, batch))
-                    batch = []
+            for found in cut(read):
+                if isinstance(found, InputColumns):
+                    hand_over(InputBatch(name, found))
+                    continue
+                singles.append(found)
+                if len(singles) >= _BATCH_RECORDS:
+                    hand_over_singles()
         except ValueError as error:
-            # The records before a malformed one are still produced.
-            hand_over(InputBatch(name, batch))
+            hand_over_singles()  # The records before a malformed one are still produced.
             raise ValueError(reason(error) if name == "-" else f"{name}: {reason(error)}") from None
-        if batch:
-            hand_over(InputBatch(name, batch))
+        hand_over_singles()
     finally:
         if descriptor:
             os.close(descriptor)
@@ -139,4 +142,4 @@ def whole(read: Read) -> Iterator[InputRecord]:
 
 async def only(records: list[InputRecord]) -> AsyncIterator[InputBatch]:
     """Yield just these records, which replace the input when --tombstone is given."""
-    yield InputBatch("-", records)
+    yield InputBatch("-", InputColumns.of_records(records))

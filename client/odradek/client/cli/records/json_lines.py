@@ -1,4 +1,4 @@
-"""Formats and parses records as lines of JSON, for `consume -f json` and `produce -f json`.
+"""Parses the lines of `produce -f json`, which `json_output` writes for `consume -f json`.
 
     {"topic":"orders","partition":0,"offset":7,"timestamp_ms":1700000000123,"key":"a","value":null,
      "headers":[{"name":"source","value":"import"}]}
@@ -14,24 +14,22 @@ from __future__ import annotations
 
 import json
 import re
-from base64 import b64decode, b64encode
-from collections.abc import Collection, Iterator
-from decimal import Decimal
-from functools import cache
-from typing import Any, Final
-from uuid import UUID
+from base64 import b64decode
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from functools import cache, lru_cache, partial
+from itertools import chain, compress, islice
+from typing import TYPE_CHECKING, Any, Final
 
 from odradek.client.cli.arguments.times import LIKE_SECONDS
 from odradek.client.cli.output.printing import complain
-from odradek.client.cli.records.input_format import (
-    InputRecord,
-    LineField,
-    Read,
-    lines_with_keys,
-    parse_timestamp,
-    reason,
-)
-from odradek.client.records import ConsumerRecord
+from odradek.client.cli.records.columns import InputColumns, InputHeaders, LineField
+from odradek.client.cli.records.input_format import Read, parse_timestamp, read_lines
+
+if TYPE_CHECKING:
+    from uuid import UUID
+
+    from odradek.client.records import ConsumerRecord
 
 _NAMES: Final = frozenset(
     {"topic", "partition", "offset", "timestamp_ms", "key", "key_base64", "value", "value_base64", "headers"}
@@ -41,65 +39,72 @@ _OF_DECODING: Final = frozenset(
 )
 _HEADER_NAMES: Final = frozenset({"name", "value", "value_base64"})
 _DATA_NAMES: Final = ("key", "value", "payload")
-_NAME: Final = re.compile(r'\s*[{,]\s*("(?:[^"\\]|\\.)*")\s*:\s*')
+_NAME: Final = re.compile(r'\s*[{,]\s*"((?:[^"\\]+|\\.)*+)"\s*:\s*')
 _DECODER: Final = json.JSONDecoder()
+_TEXTS: Final = frozenset({str, type(None)})
+
+_JsonObject = dict[str, Any]
 
 
-def as_json_line(record: ConsumerRecord) -> bytes:
-    return json.dumps(as_json(record), ensure_ascii=False, separators=(",", ":")).encode() + b"\n"
+def as_json(record: ConsumerRecord) -> _JsonObject:
+    from odradek.client.cli.records.json_output import as_json_lines
 
-
-def as_json(record: ConsumerRecord) -> dict[str, Any]:
-    return {
-        "topic": record.topic,
-        "partition": record.partition,
-        "offset": record.offset,
-        "timestamp_ms": record.timestamp_ms,
-        **_json_bytes("key", record.key),
-        **_json_bytes("value", record.value),
-        "headers": [{"name": name, **_json_bytes("value", value)} for name, value in record.headers],
-    }
-
-
-def _json_bytes(name: str, data: bytes | None) -> dict[str, str | None]:
-    if data is None:
-        return {name: None}
-    try:
-        return {name: data.decode()}
-    except UnicodeDecodeError:
-        return {f"{name}_base64": b64encode(data).decode()}
+    found: _JsonObject = json.loads(as_json_lines([record])[0])
+    return found
 
 
 def read_json_lines(
     read: Read, encoded: Collection[str] = (), *, allows_keys: bool = True
-) -> Iterator[InputRecord]:
+) -> Iterator[InputColumns]:
     """Yield a record for each JSON line that is not blank. Raises ValueError with the number of a malformed line.
 
     `encoded` has "key" and "value" if they are to be encoded with a schema."""
-    for line in lines_with_keys(read, None, is_json=True):
-        text = line.value or b""
-        if not text.strip():
-            continue
-        try:
-            found, as_text = _parsed(text)
-            json_fields = _take_json_fields(found, as_text, encoded) if encoded else None
-            record = _record(found, line.number, json_fields)
-            if record.key is not None and not allows_keys:
-                raise ValueError("it has a key, but -k is the key of every record")
-        except ValueError as error:
-            raise ValueError(f"line {line.number} of the input: {reason(error)}") from None
-        yield record
+    return read_lines(read, partial(_records, encoded, allows_keys), is_json=True)
 
 
-def _parsed(text: bytes) -> tuple[Any, list[str]]:
-    """Return a line's JSON, and the names of the key and value if they are no strings and so are kept as text."""
+def _records(
+    encoded: Collection[str], allows_keys: bool, given: list[bytes], numbers: Sequence[int]
+) -> InputColumns:
+    """Parse lines field by field, so that a field which no line has costs nothing."""
+    filled = list(map(bytes.strip, given))
+    texts = list(compress(given, filled))
+    lines = _parsed(texts)
+    names = _names_of(lines, "a record")
+    as_text = _keep_texts(lines, texts, names)
+    json_fields: Sequence[dict[str, LineField] | None] = [None] * len(lines)
+    if encoded:
+        json_fields = [_take_json_fields(line, as_text.get(at, ()), encoded) for at, line in enumerate(lines)]
+    if "payload" in names:
+        lines = [_of_kcat(line) if "payload" in line and "value" not in line else line for line in lines]
+    if encoded or "payload" in names:
+        names = _names_of(lines, "a record")
+    _check_names(names, _NAMES, "a record")
+    # A misspelled value must not become a tombstone.
+    if [line for line in lines if "value" not in line and "value_base64" not in line]:
+        raise ValueError('the value is missing: write "value":null for a tombstone')
+    records = InputColumns(
+        topics=_topics(_column(lines, names, "topic")),
+        values=_bytes_of(lines, names, "value"),
+        keys=_bytes_of(lines, names, "key"),
+        partitions=_numbers(_column(lines, names, "partition"), "partition", 0, 2**31),
+        timestamps_ms=list(map(_timestamp_ms, lines)) if "timestamp_ms" in names else [None] * len(lines),
+        headers=_headers(_column(lines, names, "headers")),
+        numbers=list(compress(numbers, filled)),
+        json_fields=json_fields,
+    )
+    if not allows_keys and records.keys.count(None) < len(lines):
+        raise ValueError("it has a key, but -k is the key of every record")
+    return records
+
+
+def _parsed(texts: list[bytes]) -> list[Any]:
+    import msgspec  # The commands of queues import this module too.
+
+    with suppress(ValueError, RecursionError, msgspec.DecodeError):
+        return list(map(msgspec.json.decode, texts))
+    # Python's slower parser names the column of an error. It also takes NaN, which Python's programs write.
     try:
-        line = text.decode()
-        found = json.loads(line)
-        if not isinstance(found, dict):
-            return found, []
-        nested = [name for name in _DATA_NAMES if not isinstance(found.get(name), str | None)]
-        return found | {name: _members(line)[name] for name in nested}, nested
+        return [json.loads(text.decode()) for text in texts]
     except json.JSONDecodeError as error:
         raise ValueError(
             f"not a JSON object on one line: {error.msg} at column {error.colno} (`jq -c .` puts each on a line)"
@@ -108,13 +113,36 @@ def _parsed(text: bytes) -> tuple[Any, list[str]]:
         raise ValueError("the JSON is nested too deeply") from None
 
 
-def _take_json_fields(line: Any, as_text: list[str], encoded: Collection[str]) -> dict[str, LineField]:
+def _column(objects: list[_JsonObject], names: set[str], name: str) -> list[Any]:
+    """Return one field of each object. `names` has all that occur in any of them."""
+    return [one.get(name) for one in objects] if name in names else [None] * len(objects)
+
+
+def _keep_texts(lines: list[_JsonObject], texts: list[bytes], names: set[str]) -> dict[int, list[str]]:
+    """Replace each key and value that is no string by its text. Return their names, by the indexes of their lines."""
+    replaced: dict[int, list[str]] = {}
+    for name in _DATA_NAMES:
+        column = _column(lines, names, name)
+        if set(map(type, column)) <= _TEXTS:
+            continue
+        for index, found in enumerate(column):
+            if type(found) not in _TEXTS:
+                replaced.setdefault(index, []).append(name)
+    for index, nested in replaced.items():
+        members = _members(texts[index].decode())
+        for name in nested:
+            lines[index][name] = members[name]
+    return replaced
+
+
+def _take_json_fields(
+    line: _JsonObject, as_text: Collection[str], encoded: Collection[str]
+) -> dict[str, LineField]:
     """Describe the key and the value that are to be encoded, and remove what --decode has added for them."""
     fields: dict[str, LineField] = {}
-    for name in encoded if isinstance(line, dict) else ():
+    for name in encoded:
         given = "payload" if name == "value" and "value" not in line else name
-        schema_id = _number(line, f"{name}_schema_id", 1, 2**31)
-        line.pop(f"{name}_schema_id", None)
+        schema_id = _number(line.pop(f"{name}_schema_id", None), f"{name}_schema_id", 1, 2**31)
         guid = _guid(line.pop(f"{name}_schema_guid", None), f"{name}_schema_guid")
         is_undecoded = line.pop(f"{name}_error", None) is not None
         is_string = line.get(given) is not None and given not in as_text
@@ -127,9 +155,16 @@ def _take_json_fields(line: Any, as_text: list[str], encoded: Collection[str]) -
 
 def _guid(given: Any, name: str) -> UUID | None:
     try:
-        return None if given is None else UUID(str(given))
+        return None if given is None else _uuid(str(given))
     except ValueError:
         raise ValueError(f"{name} must be a UUID") from None
+
+
+@lru_cache
+def _uuid(text: str) -> UUID:
+    from uuid import UUID
+
+    return UUID(text)
 
 
 def _members(line: str) -> dict[str, str]:
@@ -137,12 +172,13 @@ def _members(line: str) -> dict[str, str]:
     members, at = {}, line.index("{")
     while found := _NAME.match(line, at):
         at = _DECODER.raw_decode(line, found.end())[1]
-        members[json.loads(found[1])] = line[found.end() : at]
+        name = json.loads(f'"{found[1]}"') if "\\" in found[1] else found[1]
+        members[name] = line[found.end() : at]
     return members
 
 
 def _of_kcat(line: dict[str, Any]) -> dict[str, Any]:
-    """Convert a line of `kcat -J` to the fields that `as_json_line` writes."""
+    """Convert a line of `kcat -J` to the fields that `json_output` writes."""
     names = {"payload": "value", "ts": "timestamp_ms"}
     renamed = {
         names.get(name, name): found for name, found in line.items() if name not in ("tstype", "broker")
@@ -155,29 +191,10 @@ def _of_kcat(line: dict[str, Any]) -> dict[str, Any]:
     return renamed
 
 
-def _record(line: Any, number: int, json_fields: dict[str, LineField] | None) -> InputRecord:
-    if isinstance(line, dict) and "payload" in line and "value" not in line:
-        line = _of_kcat(line)
-    _check_names(line, _NAMES, "a record")
-    # A misspelled value must not become a tombstone.
-    if "value" not in line and "value_base64" not in line:
-        raise ValueError('the value is missing: write "value":null for a tombstone')
-    headers = line.get("headers") or []
-    if not isinstance(headers, list):
-        raise ValueError('headers must be a list of {"name":...,"value":...}')
-    topic = line.get("topic")
-    if topic is not None and not isinstance(topic, str):
+def _topics(column: list[Any]) -> list[str | None]:
+    if not set(map(type, column)) <= _TEXTS:
         raise ValueError("topic must be a string")
-    return InputRecord(
-        value=_bytes_of(line, "value"),
-        key=_bytes_of(line, "key"),
-        topic=topic,
-        partition=_number(line, "partition", 0, 2**31),
-        timestamp_ms=_timestamp_ms(line),
-        headers=tuple(map(_header, headers)),
-        number=number,
-        json_fields=json_fields,
-    )
+    return column
 
 
 def _timestamp_ms(line: dict[str, Any]) -> int | None:
@@ -187,13 +204,19 @@ def _timestamp_ms(line: dict[str, Any]) -> int | None:
     if type(found) is int and line.get("offset") is not None:
         if found in LIKE_SECONDS:
             _warn_of_seconds()
-        return _number(line, "timestamp_ms", -1, 2**63)
+        return _number(found, "timestamp_ms", -1, 2**63)
     if type(found) not in (int, float, str):
         raise ValueError("timestamp_ms must be a number or a string")
     try:
-        return parse_timestamp(f"{Decimal(repr(found)):f}" if type(found) is float else str(found))
+        return parse_timestamp(_without_exponent(found) if type(found) is float else str(found))
     except ValueError as error:
         raise ValueError(f"timestamp_ms: {error}") from None
+
+
+def _without_exponent(number: float) -> str:
+    from decimal import Decimal
+
+    return f"{Decimal(repr(number)):f}"
 
 
 @cache
@@ -205,20 +228,31 @@ def _warn_of_seconds() -> None:
     )
 
 
-def _header(header: Any) -> tuple[str, bytes | None]:
-    _check_names(header, _HEADER_NAMES, "a header")
-    name = header.get("name")
-    if not isinstance(name, str):
+def _headers(column: list[Any]) -> list[InputHeaders]:
+    """Parse the headers of all lines as one list, and give each line its share."""
+    if not set(map(type, filter(None, column))) <= {list}:
+        raise ValueError('headers must be a list of {"name":...,"value":...}')
+    every = list(chain.from_iterable(filter(None, column)))
+    fields = _names_of(every, "a header")
+    _check_names(fields, _HEADER_NAMES, "a header")
+    names = _column(every, fields, "name")
+    if not set(map(type, names)) <= {str}:
         raise ValueError("the name of a header must be a string")
-    _encoded(name, "the name of a header")
-    return name, _bytes_of(header, "value")
+    _encoded(names, "the name of a header")
+    pairs = zip(names, _bytes_of(every, fields, "value"), strict=True)
+    return [tuple(islice(pairs, len(own))) if own else () for own in column]
 
 
-def _check_names(found: Any, names: frozenset[str], what: str) -> None:
-    if not isinstance(found, dict):
+def _names_of(objects: list[Any], what: str) -> set[str]:
+    """Return the names of the fields that any of the objects has. Raises ValueError if one is no object."""
+    if not set(map(type, objects)) <= {dict}:
         hint = " (`jq -c '.[]'` puts each of a list on a line)" if what == "a record" else ""
         raise ValueError(f"{what} must be a JSON object{hint}")
-    if unknown := sorted(found.keys() - names):
+    return set().union(*objects)
+
+
+def _check_names(found: set[str], names: frozenset[str], what: str) -> None:
+    if unknown := sorted(found - names):
         if unknown[0] in _OF_DECODING:
             raise ValueError(
                 f"the field {unknown[0]!r} is from `consume --decode`: give --encode to write it again"
@@ -229,34 +263,43 @@ def _check_names(found: Any, names: frozenset[str], what: str) -> None:
         )
 
 
-def _bytes_of(found: dict[str, Any], name: str) -> bytes | None:
-    """Return the bytes of the field `name` or `name`_base64; None if it is null or missing."""
+def _bytes_of(objects: list[_JsonObject], names: set[str], name: str) -> list[bytes | None]:
+    """Return the bytes of each object's field `name` or `name`_base64; None where it is null or missing."""
     in_base64 = f"{name}_base64"
-    if name in found and in_base64 in found:
+    if in_base64 in names and any(name in one and in_base64 in one for one in objects):
         raise ValueError(f"{name} and {in_base64} cannot be used together")
-    used = in_base64 if in_base64 in found else name
-    text = found.get(used)
-    if text is None:
-        return None
-    if used == name:
-        return _encoded(text if isinstance(text, str) else json.dumps(text, ensure_ascii=False), name)
+    texts = [
+        one if type(one) in _TEXTS else json.dumps(one, ensure_ascii=False)
+        for one in _column(objects, names, name)
+    ]
+    data = _encoded(texts, name)
+    for index, text in enumerate(_column(objects, names, in_base64) if in_base64 in names else ()):
+        if text is not None:
+            data[index] = _from_base64(text, in_base64)
+    return data
+
+
+def _from_base64(text: Any, name: str) -> bytes:
     if not isinstance(text, str):
-        raise ValueError(f"{used} must be a string or null")
+        raise ValueError(f"{name} must be a string or null")
     try:
         return b64decode(text, validate=True)
     except ValueError as error:
-        raise ValueError(f"{used} is not Base64: {error}") from None
+        raise ValueError(f"{name} is not Base64: {error}") from None
 
 
-def _encoded(text: str, what: str) -> bytes:
+def _encoded(texts: list[str | None], what: str) -> list[bytes | None]:
     try:
-        return text.encode()
+        return [None if text is None else text.encode() for text in texts]
     except UnicodeEncodeError:
         raise ValueError(f"{what} holds half of a surrogate pair, which is not a character") from None
 
 
-def _number(line: dict[str, Any], name: str, least: int, end: int) -> int | None:
-    number = line.get(name)
+def _numbers(column: list[Any], name: str, least: int, end: int) -> list[int | None]:
+    return [None if one is None else _number(one, name, least, end) for one in column]
+
+
+def _number(number: Any, name: str, least: int, end: int) -> int | None:
     if number is None:
         return None
     if type(number) is not int or not least <= number < end:

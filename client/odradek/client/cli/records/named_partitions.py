@@ -9,7 +9,6 @@ from odradek.client.cli import exits
 from odradek.client.cli.arguments.resolving import partitions_of
 from odradek.client.cli.connecting.target import open_admin
 from odradek.client.cli.output.printing import complain
-from odradek.client.cli.records.input_format import InputRecord
 from odradek.client.descriptions import ConfigResource, Topic
 from odradek.client.errors import AccessDeniedError, InvalidRequestError, TopicExistsError, UnknownTopicError
 from odradek.client.text.wording import counted
@@ -48,29 +47,26 @@ class PartitionChecker:
         self._created: set[str] = set()
         self._moved: set[str] = set()
 
-    async def checked(self, record: InputRecord) -> InputRecord:
-        """Return the record with the topic and partition to send it to. A partition that does not exist raises
-        CommandError if it came from %p. If it came from a JSON line, the record is partitioned by its key instead."""
-        options, original = self._options, record.topic
+    async def destination(self, named_topic: str | None, partition: int | None) -> tuple[str, int | None]:
+        """Return the topic and partition for records whose input names these. A partition that does not exist raises
+        CommandError if it came from %p. If it came from a JSON line, the records are partitioned by their keys."""
+        options = self._options
         is_json = options.format == "json"
-        if is_json:
-            # Every JSON line has these fields, so the command's own arguments override them.
-            is_placed = options.partition is not None or options.partitioner is not None
-            record = record._replace(
-                topic=record.topic if options.topic == "-" else None,
-                partition=None if is_placed else record.partition,
-                timestamp_ms=record.timestamp_ms if options.timestamp is None else None,
+        # Every JSON line has these fields, so the command's own arguments override them.
+        topic = named_topic if options.topic == "-" else options.topic
+        if not topic:
+            raise exits.usage(
+                "TOPIC is -, but the input does not name a topic: use %t or json in -f, or name a topic"
             )
-        topic = record.topic or options.topic
-        if record.partition is None or topic == "-":
-            return record
+        if partition is None or options.partition is not None or options.partitioner is not None:
+            return topic, options.partition
         if topic not in self._counts:
-            self._counts[topic] = await self._partition_count(topic, original if is_json else None)
-        if record.partition >= self._counts[topic] and is_json and topic in self._created - self._moved:
-            await self._grow(topic, record.partition + 1)
-        if record.partition < self._counts[topic]:
-            return record
-        missing = f"topic {topic} has no partition {record.partition}"
+            self._counts[topic] = await self._partition_count(topic, named_topic if is_json else None)
+        if partition >= self._counts[topic] and is_json and topic in self._created - self._moved:
+            await self._grow(topic, partition + 1)
+        if partition < self._counts[topic]:
+            return topic, partition
+        missing = f"topic {topic} has no partition {partition}"
         if not is_json:
             raise exits.CommandError(f"{missing}: it has 0 to {self._counts[topic] - 1}", exits.NOT_FOUND)
         if topic not in self._moved:
@@ -79,7 +75,7 @@ class PartitionChecker:
                 f"{missing}: the keys of its records choose other partitions. To keep the partitions, write to a"
                 " topic that has as many as the original"
             )
-        return record._replace(partition=None)
+        return topic, None
 
     def tell_of_created(self) -> None:
         """Say what a topic that was created for a dump lacks."""

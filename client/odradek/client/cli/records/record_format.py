@@ -10,13 +10,15 @@ from __future__ import annotations
 
 import re
 import struct
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from odradek.client.cli.arguments.times import format_time_ms
 from odradek.client.cli.records.header_text import headers_text
-from odradek.client.records import ConsumerRecord
+
+if TYPE_CHECKING:
+    from odradek.client.records import ConsumerRecord
 
 _ESCAPES: Final = {"n": "\n", "r": "\r", "t": "\t", "\\": "\\", "0": "\0", "a": "\a", "e": "\x1b"}
 _ESCAPE: Final = re.compile(r"\\(x[0-9A-Fa-f]{2}|.)|\\$", re.DOTALL)
@@ -27,7 +29,8 @@ _CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 _NUMBER: Final = re.compile(r'"\\u0000([-+.\w]+)\\u0000"')
 
 
-RecordPrinter = Callable[[ConsumerRecord], bytes]
+RecordPrinter = Callable[[Sequence["ConsumerRecord"]], list[bytes]]
+"""Returns the output for each record of a list."""
 
 
 def unescape(text: str) -> bytes:
@@ -80,36 +83,42 @@ def split_template(template: str, letters: str) -> list[tuple[str, bytes]]:
 
 
 def compile_format(template: str) -> RecordPrinter:
-    """Compile a -f template to a function that formats a record. Raises ValueError for an invalid template."""
+    """Compile a -f template to a function that formats records. Raises ValueError for an invalid template."""
     parts = split_template(template, "".join(_PRINTERS))
     if not any(letter for letter, _ in parts):
         raise ValueError(
             f"{template!r} is not a format: give json, or a pattern with placeholders, such as '%k,%s\\n'"
         )
-    printers = [_PRINTERS[letter] if letter else _constant(literal) for letter, literal in parts]
-    return lambda record: b"".join([printer(record) for printer in printers])
-
-
-def _constant(literal: bytes) -> RecordPrinter:
-    return lambda _: literal
+    pattern = b"".join(
+        _PRINTERS[letter][0] if letter else literal.replace(b"%", b"%%") for letter, literal in parts
+    )
+    columns = [_PRINTERS[letter][1] for letter, _ in parts if letter]
+    return lambda records: [
+        pattern % row for row in zip(*[column(records) for column in columns], strict=True)
+    ]
 
 
 def _length(data: bytes | None) -> int:
     return -1 if data is None else len(data)
 
 
-_PRINTERS: Final[dict[str, RecordPrinter]] = {
-    "t": lambda record: record.topic.encode(),
-    "p": lambda record: b"%d" % record.partition,
-    "o": lambda record: b"%d" % record.offset,
-    "T": lambda record: b"%d" % record.timestamp_ms,
-    "h": lambda record: headers_text(record.headers),
-    "k": lambda record: record.key or b"",
-    "s": lambda record: record.value or b"",
-    "K": lambda record: b"%d" % _length(record.key),
-    "S": lambda record: b"%d" % _length(record.value),
-    "R": lambda record: struct.pack(">i", _length(record.value)),
+#: For each placeholder, its form for the operator % and the function that takes its field from each record.
+_PRINTERS: Final[dict[str, tuple[bytes, Callable[[Sequence[ConsumerRecord]], Iterable[bytes | int]]]]] = {
+    "t": (b"%b", lambda records: [one.topic.encode() for one in records]),
+    "p": (b"%d", lambda records: [one.partition for one in records]),
+    "o": (b"%d", lambda records: [one.offset for one in records]),
+    "T": (b"%d", lambda records: [one.timestamp_ms for one in records]),
+    "h": (b"%b", lambda records: [headers_text(one.headers) for one in records]),
+    "k": (b"%b", lambda records: [one.key or b"" for one in records]),
+    "s": (b"%b", lambda records: [one.value or b"" for one in records]),
+    "K": (b"%d", lambda records: [_length(one.key) for one in records]),
+    "S": (b"%d", lambda records: [_length(one.value) for one in records]),
+    "R": (b"%b", lambda records: [struct.pack(">i", _length(one.value)) for one in records]),
 }
+
+
+def pretty_all(records: Sequence[ConsumerRecord]) -> list[bytes]:
+    return [pretty(record).encode() for record in records]
 
 
 def pretty(record: ConsumerRecord, position: str = "") -> str:

@@ -5,10 +5,14 @@ from __future__ import annotations
 import codecs
 import io
 from collections.abc import Callable
+from typing import Final
 
 import webencodings
 
 from odradek.common.text_files import EncodingError
+
+_READ_BYTES: Final = 256 * 1024
+"""The least that a read asks for, because the records of each read are sent as one list."""
 
 
 class Utf8Input:
@@ -29,7 +33,7 @@ class Utf8Input:
     def read(self, count: int) -> bytes:
         """Return up to `count` bytes, and none only at the end. Raises EncodingError."""
         while not (data := self._converted.read(count)) and not self._has_ended:
-            chunk = self._read(count)
+            chunk = self._read(max(count, _READ_BYTES))
             self._has_ended = not chunk
             self._converted = io.BytesIO(self._convert(chunk))
         return data

@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
+from odradek.client.cli.records.columns import InputRecord
 from odradek.client.cli.records.csv_rows import CsvOptions, _warn_of_header, read_csv
-from odradek.client.cli.records.input_format import InputRecord
 
 CLEAN = 'id,note\n01,"a, ""b"";\nc"\n2,é\n'
 ROWS = [{"id": "01", "note": 'a, "b";\nc'}, {"id": "2", "note": "é"}]
@@ -64,6 +64,7 @@ def test_columns_fill_the_record():
 def test_what_the_first_rows_tell(capsys):
     assert rows("name;price, net\na;1\n") == [{"name": "a", "price, net": "1"}]
     assert rows(",a\n0,x\n") == [{"": "0", "a": "x"}]
+    assert rows("%s,100%\n%d,x\n") == [{"%s": "%d", "100%": "x"}]
     assert rows("a\na\n") == [{"a": "a"}]
     assert rows("") == rows("a,b\n") == []
     assert rows("anna,12\n", has_header=False) == [["anna", "12"]]

@@ -1,9 +1,11 @@
 import io
 
 import pytest
+from tests.unit.client.cli.records.splitters import lines_with_keys
 
 from odradek.client.cli.records import input_format as module
-from odradek.client.cli.records.input_format import InputFormat, InputRecord, lines_with_keys, parse_header
+from odradek.client.cli.records.columns import InputRecord
+from odradek.client.cli.records.input_format import InputFormat, parse_header
 from odradek.client.cli.records.record_format import compile_format
 from odradek.client.records import ConsumerRecord
 
@@ -174,6 +176,11 @@ def test_utf_32_is_not_taken_for_utf_16():
         list(lines_with_keys(_trickle("\ufeffüber\n".encode("utf-32-le"), 1000), None))
 
 
+def test_the_lines_of_one_read_are_one_list():
+    [records] = module.lines_with_keys(io.BytesIO(b"k:v\r\n" * 1000).read, b":")
+    assert (list(records.keys), list(records.values)) == ([b"k"] * 1000, [b"v"] * 1000)
+
+
 def test_a_short_first_line_waits_for_no_further_input():
     chunks = [b"1\n"]
     assert next(lines_with_keys(lambda _: chunks.pop(), None)).value == b"1"
@@ -217,7 +224,7 @@ def test_lengths_take_any_bytes(template, count):
         with pytest.raises(ValueError, match="allowed are"):
             InputFormat(template)
         return
-    data = b"".join(map(compile_format(template), printed))
+    data = b"".join(compile_format(template)(printed))
     read = list(InputFormat(template).records(_trickle(data, count)))
     assert [record.value for record in read] == [b"b;\x00\n", None]
     if "%k" in template:

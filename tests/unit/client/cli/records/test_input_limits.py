@@ -5,12 +5,12 @@ import json
 from functools import partial
 
 import pytest
+from tests.unit.client.cli.records.splitters import lines_with_keys, read_json_lines
 
 from odradek.client.cli.records import csv_rows, input_format, input_reader
 from odradek.client.cli.records.csv_rows import CsvOptions, read_csv
-from odradek.client.cli.records.input_format import InputFormat, lines_with_keys
+from odradek.client.cli.records.input_format import InputFormat
 from odradek.client.cli.records.input_reader import whole
-from odradek.client.cli.records.json_lines import read_json_lines
 
 RECORD = 2 << 20
 LINES = partial(lines_with_keys, delimiter=None)

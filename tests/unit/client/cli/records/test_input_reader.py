@@ -2,14 +2,16 @@ import asyncio
 import os
 
 import pytest
+from tests.unit.client.cli.records.splitters import rows_of
 
-from odradek.client.cli.records.input_format import InputFormat, InputRecord, lines_with_keys
+from odradek.client.cli.records.columns import InputRecord
+from odradek.client.cli.records.input_format import InputFormat, lines_with_keys
 from odradek.client.cli.records.input_reader import feed, whole
 
 
 async def _values(files, cut):
     read = []
-    values = [record.value async for batch in feed(files, cut, read.append) for record in batch.records]
+    values = [value async for batch in feed(files, cut, read.append) for value in batch.records.values]
     return values, sum(read)
 
 
@@ -35,9 +37,9 @@ async def test_what_is_there_is_handed_over_before_more_comes():
     batches = feed([f"/proc/self/fd/{readable}"], lambda read: lines_with_keys(read, None), lambda _: None)
     os.write(writable, b"first\n")
     async with asyncio.timeout(30):
-        assert (await anext(batches)).records == [InputRecord(b"first", number=1)]
+        assert rows_of((await anext(batches)).records) == [InputRecord(b"first", number=1)]
         os.write(writable, b"second\n")
-        assert (await anext(batches)).records == [InputRecord(b"second", number=2)]
+        assert rows_of((await anext(batches)).records) == [InputRecord(b"second", number=2)]
         os.close(writable)
         with pytest.raises(StopAsyncIteration):
             await anext(batches)

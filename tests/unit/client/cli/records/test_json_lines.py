@@ -2,13 +2,20 @@ import io
 import json
 
 import pytest
+from tests.unit.client.cli.records.splitters import read_json_lines
 
-from odradek.client.cli.records.input_format import InputFormat, InputRecord, parse_timestamp
-from odradek.client.cli.records.json_lines import _warn_of_seconds, as_json_line, read_json_lines
+from odradek.client.cli.records.columns import InputRecord
+from odradek.client.cli.records.input_format import InputFormat, parse_timestamp
+from odradek.client.cli.records.json_lines import _warn_of_seconds
+from odradek.client.cli.records.json_output import as_json_lines
 from odradek.client.records import ConsumerRecord
 
 HEADERS = (("a", b"1,2"), ("b", None), ("b", b"\xff"), ("", b""))
 RECORD = ConsumerRecord("orders", 3, 42, 1_700_000_000_123, b"k1", b"caf\xc3\xa9", HEADERS)
+
+
+def as_json_line(record):
+    return as_json_lines([record])[0]
 
 
 def _read(text):
@@ -47,7 +54,14 @@ def test_lines_that_a_person_wrote():
 
 @pytest.mark.parametrize(
     "text",
-    [b'{"price":19.90,"value":"}\\"\xc3\xa9"}', b"[1, null]", b"0.12345678901234567890", b"false", b"{}"],
+    [
+        b'{"price":19.90,"value":"}\\"\xc3\xa9"}',
+        b"[1, null]",
+        b"0.12345678901234567890",
+        b"false",
+        b"{}",
+        b"[NaN]",
+    ],
 )
 def test_a_value_that_is_no_string_keeps_its_text(text):
     line = b' {"headers":[{"name":"value","value":2}], "key" : 7,"v\\u0061lue": ' + text + b" }"

@@ -21,11 +21,11 @@ TOMBSTONE = ConsumerRecord("orders", 3, 43, -1, None, None)
     ],
 )
 def test_letters(template, printed):
-    assert compile_format(template)(RECORD) == printed
+    assert compile_format(template)([RECORD]) == [printed]
 
 
 def test_what_is_absent_prints_nothing_and_has_length_minus_one():
-    assert compile_format("[%k][%s]%K %S %T %R")(TOMBSTONE) == b"[][]-1 -1 -1 \xff\xff\xff\xff"
+    assert compile_format("[%k][%s]%K %S %T %R")([TOMBSTONE]) == [b"[][]-1 -1 -1 \xff\xff\xff\xff"]
 
 
 @pytest.mark.parametrize("template", ["%x", "%", "50% off", "\\q", "\\x4", "\\"])

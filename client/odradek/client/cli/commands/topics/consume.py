@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any
 
@@ -16,7 +16,7 @@ from odradek.client.cli.connecting.registry import add_registry_option
 from odradek.client.cli.connecting.target import open_admin, target_of
 from odradek.client.cli.output.printing import complain
 from odradek.client.cli.parsing import CommandParser, argument, completes, leaf
-from odradek.client.cli.records.record_format import RecordPrinter, compile_format, pretty
+from odradek.client.cli.records.record_format import RecordPrinter, compile_format, pretty_all
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from odradek.client.records import ConsumerRecord, Position, TopicPartition
 
 _OFFSETS_TOPIC = "__consumer_offsets"
+#: How many records are fetched in advance. The consumer's limit in bytes holds too.
+_CREDIT = 10_000
 _POLL_RECORDS = 500
 _POLL_MS = 500
 #: With -e, a group member that still has no partitions after this many empty polls exits.
@@ -143,12 +145,12 @@ def _add_format_flags(parser: CommandParser) -> None:
 
 
 def printer_of(template: str) -> RecordPrinter:
-    """Return the function that formats a record for -f, which is `json` or a template. Raises ValueError."""
+    """Return the function that formats records for -f, which is `json` or a template. Raises ValueError."""
     if template != "json":
         return compile_format(template)
-    from odradek.client.cli.records.json_lines import as_json_line
+    from odradek.client.cli.records.json_output import as_json_lines
 
-    return as_json_line
+    return as_json_lines
 
 
 def _offset_spec(options: argparse.Namespace) -> OffsetSpec:
@@ -235,8 +237,14 @@ async def _consume(options: argparse.Namespace, decoder: RecordDecoder | None) -
             seen: set[TopicPartition] = set()
             reads["offset_reset"] = "earliest"
             reads["on_assigned"] = lambda assigned: _seek_ends(options, consumer, assigned, seen)
+    credit = min(options.num or _CREDIT, _CREDIT)
     async with Consumer(
-        servers, client_id=client_id, security=security, isolation_level=options.isolation_level, **reads
+        servers,
+        client_id=client_id,
+        security=security,
+        isolation_level=options.isolation_level,
+        credit=credit,
+        **reads,
     ) as consumer:
         try:
             await _print_records(options, consumer, ends if options.exit else None, output, decoder)
@@ -294,8 +302,13 @@ async def _seek_ends(
 
 
 def _acknowledge(consumer: Consumer, records: list[ConsumerRecord]) -> None:
-    for last in {record.topic_partition: record for record in records}.values():
+    for last in _last_of_each(records):
         consumer.acknowledge(last)
+
+
+def _last_of_each(records: list[ConsumerRecord]) -> Iterable[ConsumerRecord]:
+    """Return the last record of each partition."""
+    return {(record.topic, record.partition): record for record in records}.values()
 
 
 def _membership(options: argparse.Namespace, spec: OffsetSpec) -> dict[str, Any]:
@@ -392,7 +405,7 @@ async def _print_records(
 ) -> None:
     """Print records until the count of -n or the offsets `ends` are reached. With an `output` that tracks stdout,
     acknowledge the records that the downstream process has read."""
-    printer = (lambda record: pretty(record).encode()) if options.pretty else options.format
+    printer = pretty_all if options.pretty else options.format
     left = options.num
     idle, passed = 0, 0
     out = sys.stdout.buffer
@@ -400,7 +413,7 @@ async def _print_records(
         records = await consumer.poll(
             max_records=_POLL_RECORDS if left is None else min(left, _POLL_RECORDS), timeout_ms=_POLL_MS
         )
-        printed = await decoder.format(records, printer) if decoder else list(map(printer, records))
+        printed = await decoder.format(records, printer) if decoder else printer(records)
         if output is None:
             data = b"".join(printed)
             while data:  # with PYTHONUNBUFFERED, a signal or a closed pipe cuts a write short
@@ -415,7 +428,7 @@ async def _print_records(
             continue
         before, passed = passed, sum(map(consumer.position, consumer.assignment))
         idle = 0 if records or passed != before else idle + 1
-        for record in records:
+        for record in _last_of_each(records):
             if record.offset + 1 >= ends.get(record.topic_partition, 0):
                 ends.pop(record.topic_partition, None)
         assigned = consumer.assignment

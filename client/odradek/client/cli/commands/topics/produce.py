@@ -17,12 +17,12 @@ from odradek.client.cli.arguments.schema_choice import add_encode_flags, check_e
 from odradek.client.cli.arguments.times import ALLOWED as TIMES
 from odradek.client.cli.arguments.times import parse_time_ms
 from odradek.client.cli.connecting.target import target_of
-from odradek.client.cli.output.printing import complain, drop_stdout
+from odradek.client.cli.output.printing import complain
 from odradek.client.cli.parsing import CommandParser, argument, completes, leaf
+from odradek.client.cli.records.columns import InputRecord
 from odradek.client.cli.records.input_format import (
     RECORD_BYTES_MAX,
     InputFormat,
-    InputRecord,
     lines_with_keys,
     parse_header,
     parse_timestamp,
@@ -33,12 +33,11 @@ from odradek.client.text.quantities import parse_duration_with_unit_ms
 from odradek.common.windows import IS_WINDOWS, is_terminal
 
 if TYPE_CHECKING:
+    from odradek.client.cli.records.batch_spool import BatchSpool
     from odradek.client.cli.records.encoding import RecordEncoder
     from odradek.client.cli.records.history import HistoryChecker
     from odradek.client.cli.records.input_reader import InputBatch, Splitter
-    from odradek.client.cli.records.named_partitions import PartitionChecker
     from odradek.client.descriptions import Topic
-    from odradek.client.producer import Producer
     from odradek.client.queue_options import QueueOptions
 
 COMPRESSIONS = ("none", "gzip", "snappy", "lz4", "zstd")
@@ -306,16 +305,23 @@ def _encoding(name: str) -> str:
 
 def _csv_cut(options: argparse.Namespace, on_bad: Callable[[ValueError], None]) -> Splitter | None:
     """Return the function that reads CSV; None for another format. Raises CommandError."""
+    given = (
+        options.delimiter,
+        options.encoding,
+        options.key_column,
+        options.value_column,
+        options.timestamp_column,
+    )
+    if options.format != "csv":
+        if options.no_header or options.header_column or any(one is not None for one in given):
+            raise exits.usage("--delimiter, --encoding, --no-header and the options for columns need -f csv")
+        return None
     from odradek.client.cli.records.csv_rows import CsvOptions, read_csv
 
     chosen = CsvOptions(
         options.delimiter, options.encoding, not options.no_header, options.key_column, options.value_column,
         options.timestamp_column, tuple(options.header_column),
     )  # fmt: skip
-    if options.format != "csv":
-        if chosen != CsvOptions():
-            raise exits.usage("--delimiter, --encoding, --no-header and the options for columns need -f csv")
-        return None
     if None not in (options.key, chosen.key) or None not in (options.timestamp, chosen.timestamp):
         raise exits.usage("give either -k or --key-column, and either -T or --timestamp-column")
     return partial(read_csv, chosen, on_bad if options.skip_bad else None)
@@ -376,21 +382,26 @@ async def _run(options: argparse.Namespace) -> int:
         raise exits.usage("--delivery-timeout must be at least 1 ms")
     check_encode_flags(options)
     if not options.encode:
-        return await _produce(options, None)
+        return await _produce(options, None, None)
+    from odradek.client.cli.records.batch_spool import BatchSpool
     from odradek.client.cli.records.encoding import RecordEncoder
 
-    with closing(RecordEncoder(options)) as encoder:
-        return await _produce(options, encoder)
+    is_spooled = options.format == "csv" and options.files and _regular_files(options.files) == options.files
+    with closing(RecordEncoder(options)) as encoder, closing(BatchSpool()) as spool:
+        return await _produce(options, encoder, spool if is_spooled else None)
 
 
-async def _produce(options: argparse.Namespace, encoder: RecordEncoder | None) -> int:
+async def _produce(
+    options: argparse.Namespace, encoder: RecordEncoder | None, spool: BatchSpool | None
+) -> int:
     from odradek.client.cli.output.progress import ProgressBar
     from odradek.client.cli.records.history import HistoryChecker
     from odradek.client.cli.records.input_reader import feed, only
     from odradek.client.cli.records.named_partitions import PartitionChecker, check_topic
     from odradek.client.cli.records.partitioners import PARTITIONERS
+    from odradek.client.cli.records.sending import InputSender, WrittenRecords
 
-    written = _Written(options.verbose)
+    written = WrittenRecords(options.verbose)
     cut = _cut(options, written.on_bad)
     options.for_queue = _queue_options(options)
     servers, client_id, security = target_of(options)
@@ -399,7 +410,7 @@ async def _produce(options: argparse.Namespace, encoder: RecordEncoder | None) -
         cut = partial(lines_with_keys, delimiter=options.key_delimiter, needs_keys=True)
     tombstones, code = await _tombstones(options, topic, encoder) if options.tombstone else ([], exits.OK)
     history = HistoryChecker(options)
-    await _check_files(options, encoder, history)
+    await _check_files(options, encoder, history, spool, written.on_bad if spool else lambda _: None)
     from odradek.client.producer import Producer
 
     is_typed = not options.tombstone and not options.files and is_terminal(0)
@@ -414,9 +425,12 @@ async def _produce(options: argparse.Namespace, encoder: RecordEncoder | None) -
             done_bytes += count
             progress.update(done_bytes, f"{written.count} records")
 
-        batches = only(tombstones) if options.tombstone else feed(options.files, cut, on_read)
-        if encoder and not options.tombstone:
-            batches = encoder.encode(batches, written.on_bad)
+        if options.tombstone:
+            batches = only(tombstones)
+        elif spool:
+            batches = spool.batches(on_read)
+        else:
+            batches = _encoded(feed(options.files, cut, on_read), encoder, written.on_bad)
         async with Producer(
             servers,
             client_id=client_id,
@@ -427,7 +441,7 @@ async def _produce(options: argparse.Namespace, encoder: RecordEncoder | None) -
             delivery_timeout_ms=options.delivery_timeout,
             max_buffered_bytes=RECORD_BYTES_MAX,
         ) as producer:
-            await _send_all(options, producer, batches, checker, history, written)
+            await InputSender(options, producer, checker, written).send_all(batches, history)
     checker.tell_of_created()
     if written.skipped:
         complain(f"records skipped: {written.skipped}; the first: {written.first_skipped}")
@@ -453,99 +467,47 @@ async def _tombstones(
     return [InputRecord(None, key, partition=one) for one in partitions], code
 
 
+def _encoded(
+    batches: AsyncIterator[InputBatch], encoder: RecordEncoder | None, on_bad: Callable[[ValueError], None]
+) -> AsyncIterator[InputBatch]:
+    return encoder.encode(batches, on_bad) if encoder else batches
+
+
+def _regular_files(names: list[str]) -> list[str]:
+    """Return the inputs that can be read twice. On macOS, a name for standard input shares its position."""
+    return [name for name in filter(os.path.isfile, names) if not _STDIN.fullmatch(name)]
+
+
 async def _check_files(
-    options: argparse.Namespace, encoder: RecordEncoder | None, history: HistoryChecker
+    options: argparse.Namespace,
+    encoder: RecordEncoder | None,
+    history: HistoryChecker,
+    spool: BatchSpool | None,
+    on_bad: Callable[[ValueError], None],
 ) -> None:
     """Read files once without writing, so that they can be written again without duplicates after a refusal. This
-    finds records that are too old, and any fault of CSV. Raises CommandError."""
+    finds records that are too old, and any fault of CSV. `spool` gets the records. Raises CommandError."""
     from odradek.client.cli.records.input_reader import feed
 
-    # On macOS, a name for standard input shares its position, so it can be read only once.
-    files = [name for name in filter(os.path.isfile, options.files) if not _STDIN.fullmatch(name)]
+    files = _regular_files(options.files)
     is_csv = options.format == "csv"
     has_times = options.format == "json" or "T" in getattr(options.format, "letters", ())
     if not files or not (is_csv or (has_times and await history.may_refuse())):
         return
-    batches = feed(files, _cut(options, lambda _: None), lambda _: None)
+    if is_csv and not encoder and options.value_column is None:
+        # Any row can be written as JSON, so its first cell can stand for it.
+        options = argparse.Namespace(**vars(options) | {"value_column": "1"})
+    batches = feed(files, _cut(options, on_bad), spool.on_read if spool else lambda _: None)
     try:
-        async for batch in encoder.encode(batches, lambda _: None) if encoder and is_csv else batches:
+        async for batch in _encoded(batches, encoder if is_csv else None, on_bad):
             await history.check(batch.records)
+            if spool:
+                spool.add(batch)
     except (ValueError, exits.CommandError) as error:
         # The other formats are written up to their first malformed record.
         if is_csv or isinstance(error, exits.CommandError):
             code = getattr(error, "exit_code", exits.FAILED)
             raise exits.CommandError(f"nothing was written: {error}", code) from None
-
-
-class _Written:
-    """Counts written and skipped records, and keeps the first error."""
-
-    def __init__(self, verbose: bool) -> None:
-        self.count = 0
-        self.error: Exception | None = None
-        self.skipped = 0
-        self.first_skipped: ValueError | None = None
-        self._verbose = verbose
-
-    def on_bad(self, error: ValueError) -> None:
-        self.skipped += 1
-        self.first_skipped = self.first_skipped or error
-
-    def on_done(self, future: Any) -> None:
-        error = None if future.cancelled() else future.exception()
-        if error is not None:
-            self.error = self.error or error
-        elif not future.cancelled():
-            self.count += 1
-            if self._verbose:
-                where = future.result()
-                try:
-                    sys.stdout.write(f"{where.topic}/{where.partition}@{where.offset}\n")
-                    sys.stdout.flush()
-                except BrokenPipeError:
-                    drop_stdout()  # the other records are still written, and the exit code is theirs
-
-
-async def _send_all(
-    options: argparse.Namespace,
-    producer: Producer,
-    batches: AsyncIterator[InputBatch],
-    checker: PartitionChecker,
-    history: HistoryChecker,
-    written: _Written,
-) -> None:
-    """Send the input records until the input ends or a record is rejected."""
-    from odradek.client.errors import OdradekError
-
-    key = None if options.key is None else options.key.encode(errors="surrogateescape")
-    headers = tuple(options.header)
-    try:
-        async for batch in batches:
-            await history.check(batch.records)
-            for read in batch.records:
-                record = await checker.checked(read)
-                if not record.topic and options.topic == "-":
-                    raise exits.usage(
-                        "TOPIC is -, but the input does not name a topic: use %t or json in -f, or name a topic"
-                    )
-                future = await producer.send(
-                    record.topic or options.topic,
-                    None if options.empty_is_tombstone and not record.value else record.value,
-                    key=key if record.key is None else record.key,
-                    headers=record.headers + headers,
-                    partition=options.partition if record.partition is None else record.partition,
-                    timestamp_ms=options.timestamp if record.timestamp_ms is None else record.timestamp_ms,
-                    **options.for_queue,
-                )
-                future.add_done_callback(written.on_done)
-            if written.error is not None:
-                return
-    except (exits.CommandError, OdradekError, OSError, ValueError) as error:
-        # The input or one record is bad. The records that were sent before it are still flushed.
-        written.error = written.error or (
-            exits.CommandError(str(error)) if isinstance(error, ValueError) else error
-        )
-    await producer.flush()
 
 
 def _size_of(files: list[str]) -> int | None:
