@@ -165,8 +165,9 @@ def test_a_line_that_does_not_fit_ends_the_input_or_is_skipped(shell):
     assert "records skipped: 1" in shell.produce("bad --encode --skip-bad", lines)
     said = shell.produce("bad --encode -f csv", "price\n4\n4.001\n", exits.FAILED)
     assert "nothing was written" in said and "line 3" in said
+    assert "records skipped: 2;" in shell.produce("bad --encode -f csv --skip-bad", "price\n4\n4.001\n4,4\n")
     shell.produce("bad --encode --whole-files", '{\n "price": 5\n}\n', encoding="utf-8-sig", newline="\r\n")
-    assert shell.decoded("bad") == [f'{{"price":{n}.00}}' for n in (1, 1, 3, 5)]
+    assert shell.decoded("bad") == [f'{{"price":{n}.00}}' for n in (1, 1, 3, 4, 5)]
 
 
 @pytest.mark.ci
