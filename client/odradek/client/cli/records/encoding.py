@@ -57,7 +57,7 @@ class RecordEncoder:
         """Yield the encoded records. After those before one that does not fit, raise ValueError, or with --skip-bad
         call `on_bad`. Raises CommandError and OdradekError if a schema cannot be had."""
         async for batch in batches:
-            records = self._completed(batch.records)
+            records = self._completed(self._without_blanks(batch.records))
             errors: dict[int, str] = {}
             for part in self._options.encode:
                 records = await self._encode_part(part, records, errors)
@@ -82,15 +82,18 @@ class RecordEncoder:
             raise exits.CommandError(errors[0])
         return records.keys[0] or b""
 
-    def _completed(self, records: InputColumns) -> InputColumns:
-        """Leave out blank lines, and apply the options that change what there is to encode."""
+    def _without_blanks(self, records: InputColumns) -> InputColumns:
+        """Leave out blank lines, unless they mean something."""
         options = self._options
         has_lines = options.format is None and not options.whole_files
-        if has_lines and "value" in options.encode and not options.empty_is_tombstone:
-            rows = enumerate(zip(records.keys, records.values, strict=True))
-            records = records.taken(
-                [at for at, (key, value) in rows if key is not None or (value or b"").strip()]
-            )
+        if not has_lines or "value" not in options.encode or options.empty_is_tombstone:
+            return records
+        rows = enumerate(zip(records.keys, records.values, strict=True))
+        return records.taken([at for at, (key, value) in rows if key is not None or (value or b"").strip()])
+
+    def _completed(self, records: InputColumns) -> InputColumns:
+        """Apply the options that change what there is to encode."""
+        options = self._options
         if (given := self._given_key()) is not None:
             records = records._replace(keys=[given if key is None else key for key in records.keys])
         if options.whole_files and "value" in options.encode:

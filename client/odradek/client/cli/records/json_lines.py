@@ -39,7 +39,7 @@ _OF_DECODING: Final = frozenset(
 )
 _HEADER_NAMES: Final = frozenset({"name", "value", "value_base64"})
 _DATA_NAMES: Final = ("key", "value", "payload")
-_NAME: Final = re.compile(r'\s*[{,]\s*"((?:[^"\\]+|\\.)*+)"\s*:\s*')
+_NAME: Final = re.compile(r'\s*[{,]\s*("(?:[^"\\]|\\.)*")\s*:\s*')
 _DECODER: Final = json.JSONDecoder()
 _TEXTS: Final = frozenset({str, type(None)})
 
@@ -128,10 +128,11 @@ def _keep_texts(lines: list[_JsonObject], texts: list[bytes], names: set[str]) -
         for index, found in enumerate(column):
             if type(found) not in _TEXTS:
                 replaced.setdefault(index, []).append(name)
-    for index, nested in replaced.items():
-        members = _members(texts[index].decode())
+    for (index, nested), members in zip(
+        replaced.items(), _members([texts[at] for at in replaced]), strict=True
+    ):
         for name in nested:
-            lines[index][name] = members[name]
+            lines[index][name] = str(members[name], "utf-8")
     return replaced
 
 
@@ -167,13 +168,22 @@ def _uuid(text: str) -> UUID:
     return UUID(text)
 
 
-def _members(line: str) -> dict[str, str]:
-    """Return the text of each member of a valid JSON object. Formatting it again would round numbers such as prices."""
+def _members(texts: list[bytes]) -> list[dict[str, Any]]:
+    """Return the bytes of each member of valid JSON objects. Formatting it again would round numbers such as prices."""
+    import msgspec
+
+    try:
+        return list(map(msgspec.json.Decoder(dict[str, msgspec.Raw]).decode, texts))
+    except (ValueError, RecursionError, msgspec.DecodeError):
+        return [_members_beside_nan(text.decode()) for text in texts]
+
+
+def _members_beside_nan(line: str) -> dict[str, bytes]:
+    """Return the members of an object that only Python's parser takes."""
     members, at = {}, line.index("{")
     while found := _NAME.match(line, at):
         at = _DECODER.raw_decode(line, found.end())[1]
-        name = json.loads(f'"{found[1]}"') if "\\" in found[1] else found[1]
-        members[name] = line[found.end() : at]
+        members[json.loads(found[1])] = line[found.end() : at].encode()
     return members
 
 
