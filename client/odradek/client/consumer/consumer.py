@@ -13,12 +13,14 @@ import warnings
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from types import TracebackType
 from typing import Any, Final, Generic, Self, TypeAlias, TypedDict, Unpack
 
 from odradek.client.connection.cluster import DEFAULT_CLIENT_ID, ClusterConnection
 from odradek.client.consumer.config import TOPICS_ARE_A_LIST, ConsumerConfig
 from odradek.client.consumer.exactly_once import ExactlyOnceState, OffsetClaim
+from odradek.client.consumer.loan import LoanDeserializer
 from odradek.client.consumer.polled import PolledRecords
 from odradek.client.consumer.state import ACKNOWLEDGE_DELAY_MS, ConsumerState, RebalanceEvent
 from odradek.client.consumer.stream import ConsumeStream
@@ -142,7 +144,7 @@ class Consumer(Generic[V, K]):
       tasks process the records.
     * `credit` (5000), `max_buffered_bytes` (50 MB): how many records and bytes the consumer fetches in advance.
     * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object, such as `json_deserializer`.
-      A key or value that is None stays None.
+      A key or value that is None stays None. The functions may run before your loop reaches the record.
     * `on_revoked`: a function that receives the partitions that this member loses. A rebalance waits for the function,
       so you can commit there. With `group_protocol="classic"`, the member gives up all its partitions at each
       rebalance, and may then get some of them back.
@@ -171,6 +173,8 @@ class Consumer(Generic[V, K]):
                 raise TypeError(f"on_{kind} must be a function, not {callback!r:.80}")
         self._of_key = converter_of(settings, "key_deserializer")
         self._of_value = converter_of(settings, "value_deserializer")
+        deserialize = partial(deserialized, of_key=self._of_key, of_value=self._of_value)
+        self._loan_deserializer = LoanDeserializer(deserialize) if self._of_key or self._of_value else None
         chosen = {
             name: value for name, value in chosen.items() if name in ConsumerConfig.__dataclass_fields__
         }
@@ -270,15 +274,9 @@ class Consumer(Generic[V, K]):
         """
         if asyncio.get_running_loop() is not self._loop:
             check_loop(self._loop)
-        may_borrow = steady_ms() < self._turn_ends_ms and not self._is_stopped
-        record: ConsumerRecord[Any, Any] | None = next(self._state.loan.items, None) if may_borrow else None
-        if record is None:
-            record = await self._next_and_lend()
-        if self._of_key or self._of_value:
-            return deserialized(record, self._of_key, self._of_value)
-        return record
-
-    async def _next_and_lend(self) -> ConsumerRecord:
+        if steady_ms() < self._turn_ends_ms and not self._is_stopped:
+            for lent in self._state.loan.items:
+                return lent  # type: ignore[return-value]
         if self._begin_read() >= self._turn_ends_ms:
             self._turn_ends_ms = await let_others_run()
         while not self._is_closed and not self._is_stopped:
@@ -357,13 +355,17 @@ class Consumer(Generic[V, K]):
             self._send_due(wants_more=True)
         return taken
 
-    def _take_and_lend(self) -> list[ConsumerRecord]:
+    def _take_and_lend(self) -> list[ConsumerRecord[Any, Any]]:
         """Take the next record for a loop over the consumer, and lend it those that follow."""
-        if taken := self._take():
-            self._state.lend(steady_ms())
-            if self._state.loan.uncounted and self._loan_timer is None:
-                loop = asyncio.get_running_loop()
-                self._loan_timer = loop.call_later(ACKNOWLEDGE_DELAY_MS / 1000, self._end_loan)
+        taken, deserializer = self._take(), self._loan_deserializer
+        if not taken:
+            return []
+        if deserializer is not None:
+            taken = [deserializer.of_taken(taken[0])]
+        self._state.lend(steady_ms(), deserializer)
+        if self._state.loan.uncounted and self._loan_timer is None:
+            loop = asyncio.get_running_loop()
+            self._loan_timer = loop.call_later(ACKNOWLEDGE_DELAY_MS / 1000, self._end_loan)
         return taken
 
     def _end_loan(self) -> None:

@@ -107,6 +107,7 @@ class ExactlyOnceState(ConsumerState):
             promise.set_result(claim is not None)
 
     def seek(self, tp: TopicPartition, *arguments: Any) -> None:
+        self.end_loan()
         if self._handed or self._is_claiming:
             raise RuntimeError("a consumer with exactly_once cannot seek before its records are committed")
         self._claimed.pop(tp, None)

@@ -11,10 +11,12 @@ import warnings
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import timedelta
+from functools import partial
 from typing import Any, Final, Generic, NamedTuple, Self, TypedDict, Unpack
 
 from odradek.client.connection.cluster import DEFAULT_CLIENT_ID, ClusterConnection
 from odradek.client.connection.rpc import rpc_of
+from odradek.client.consumer.loan import LoanDeserializer
 from odradek.client.consumer.queue_state import Disposition, MessageLock, QueueConsumerState, SettlementResult
 from odradek.client.consumer.stream import ReconnectingStream
 from odradek.client.descriptions import value_of
@@ -31,7 +33,7 @@ from odradek.client.runtime.event_loop import check_loop, check_process
 from odradek.client.runtime.forking import disable_grpc_fork_handlers
 from odradek.client.runtime.timeouts import TimeLimit
 from odradek.client.security import Security
-from odradek.client.serializers import converter_of, deserialized
+from odradek.client.serializers import Convert, converter_of, deserialized
 from odradek.v1 import queue_service_pb2 as pb
 
 RECEIVE: Final = rpc_of(pb.ReceiveRequest)
@@ -42,7 +44,7 @@ _LAST_CONTACT_S: Final = 2.0
 """How long `close` waits for a node, if the consumer has messages to give back."""
 _LOOP_CHECK_S: Final = 1.0
 _REASON_CHARACTERS_MAX: Final = 1_000
-_ACCEPT: Final = Disposition(pb.OUTCOME_ACCEPT)
+ACCEPT: Final = Disposition(pb.OUTCOME_ACCEPT)
 
 log = logging.getLogger(__name__)
 
@@ -138,8 +140,9 @@ class QueueConsumer(Generic[V, K]):
         self._queue = queue
         self._described: tuple[object, JoinedQueue] | None = None
         self._state = QueueConsumerState(pb.Join(queue=queue, auto_renew_ms=renew_ms), credit)
-        self._of_key = converter_of(settings, "key_deserializer")
-        self._of_value = converter_of(settings, "value_deserializer")
+        of_key, of_value = (converter_of(settings, f"{part}_deserializer") for part in ("key", "value"))
+        deserialize = partial(_deserialized, of_key, of_value)
+        self._deserializer = LoanDeserializer(deserialize) if of_key or of_value else None
         self._connection = ClusterConnection(
             bootstrap,
             client_id=settings.get("client_id", DEFAULT_CLIENT_ID),
@@ -238,12 +241,13 @@ class QueueConsumer(Generic[V, K]):
     async def flush(self) -> None:
         """Wait until each earlier `accept_nowait` is stored or has failed. Unlike `close`, this waits for a node that
         restarts. Leaving the consumer's block without an exception calls it."""
-        if results := self._state.results:
+        if self._stream is not None and (results := self._state.results):
+            self._stream.reopen_if_cancelled()
             await asyncio.wait(results)
 
     async def close(self) -> None:
-        """Finish pending calls of `accept`, `release` and `reject`, return all other messages to the queue, and
-        close."""
+        """Send the outcomes that you have reported, return all other messages to the queue, and close. If no node
+        responds, this gives up after a few seconds."""
         if self._is_closed:
             return
         check_loop(self._loop)
@@ -309,23 +313,20 @@ class QueueConsumer(Generic[V, K]):
         return None
 
     async def _next(self) -> QueueMessage[V, K] | None:
-        while (message := await self._take()) is not None:
-            if (decoded := self._decoded(message)) is not None:
-                return decoded
-        return None
-
-    async def _take(self) -> QueueMessage | None:
-        """Wait for the next message, and return it as it has arrived. Returns None when the consumer has stopped."""
         stream = self._checked_stream()
         if not self._state.is_wanted:
             self._state.is_wanted = True
             stream.wake()
         while not self._is_closed:
-            if (message := self._state.take()) is not None or self._state.is_drained:
-                return message
-            if stream.failure is not None:
+            if (message := self._state.take()) is not None:
+                if (decoded := self._decoded(message)) is not None:
+                    return decoded
+            elif self._state.is_drained:
+                break
+            elif stream.failure is not None:
                 self._checked_stream()  # raises it
-            await self._change()
+            else:
+                await self._change()
         return None
 
     async def accept(self, message: QueueMessage[Any, Any]) -> bool:
@@ -335,7 +336,7 @@ class QueueConsumer(Generic[V, K]):
         happens, for example, if you held the message so long that the queue took it back, or if no node has responded
         for 20 seconds. The message may then be redelivered. Settling a message twice raises ValueError.
         """
-        return await self._settle(message, _ACCEPT) is None
+        return await self._settle(message, ACCEPT) is None
 
     def accept_nowait(self, message: QueueMessage[Any, Any]) -> None:
         """Mark a message as processed, without waiting until the cluster has stored this outcome.
@@ -344,7 +345,7 @@ class QueueConsumer(Generic[V, K]):
         counts toward `credit` until its outcome is stored, so a crash repeats at most that many messages. An outcome
         that the cluster does not confirm is logged.
         """
-        self._settle_nowait(message, _ACCEPT)
+        self._settle(message, ACCEPT)
 
     async def release(
         self, message: QueueMessage[Any, Any], *, delay: float | timedelta | None = None, reason: str = ""
@@ -369,15 +370,12 @@ class QueueConsumer(Generic[V, K]):
 
     def _settle(self, message: QueueMessage[Any, Any], verdict: Disposition) -> SettlementResult:
         self._open_stream()
-        return self._send_verdict(self._claim(message), verdict)
+        return self._send_verdict(self._lock_to_settle(message), verdict)
 
-    def _settle_nowait(self, message: QueueMessage[Any, Any], verdict: Disposition) -> None:
-        self._settle(message, verdict)
-
-    def _claim(self, message: QueueMessage[Any, Any]) -> MessageLock:
+    def _lock_to_settle(self, message: QueueMessage[Any, Any]) -> MessageLock:
         if not isinstance(message, QueueMessage):
             raise TypeError(f"expected a QueueMessage of this consumer, not {type(message).__name__}")
-        return self._state.claim(message.id)
+        return self._state.lock_to_settle(message.id)
 
     def _send_verdict(self, lock: MessageLock, verdict: Disposition) -> SettlementResult:
         assert self._stream is not None and self._loop is not None
@@ -391,15 +389,12 @@ class QueueConsumer(Generic[V, K]):
 
     def _decoded(self, message: QueueMessage[Any, Any]) -> QueueMessage[V, K] | None:
         """Apply the deserializers. If they fail, reject the message and return None."""
-        if not (self._of_key or self._of_value):
-            return message
         try:
-            decoded = deserialized(ConsumerRecord._make(message[:7]), self._of_key, self._of_value)
+            return message if self._deserializer is None else self._deserializer.of_taken(message)
         except DeserializationError as error:
             log.error("%s, so it is a dead letter", error.message)
-            self._settle_nowait(message, Disposition(pb.OUTCOME_REJECT, None, _short(error.message)))
+            self._settle(message, Disposition(pb.OUTCOME_REJECT, None, _short(error.message)))
             return None
-        return QueueMessage._make(decoded + message[7:])
 
     async def _change(self) -> None:
         self._changed.clear()
@@ -423,6 +418,13 @@ class QueueConsumer(Generic[V, K]):
         if failure is not None:
             raise failure
         return stream
+
+
+def _deserialized(
+    of_key: Convert | None, of_value: Convert | None, message: QueueMessage
+) -> QueueMessage[Any, Any]:
+    record = deserialized(ConsumerRecord._make(message[:7]), of_key, of_value)
+    return QueueMessage._make(record + message[7:])
 
 
 def _short(reason: str) -> str:

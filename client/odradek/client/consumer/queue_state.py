@@ -17,7 +17,7 @@ from itertools import islice
 from typing import NamedTuple, TypeAlias
 
 from odradek.client.consumer.decoding import decode_consumed
-from odradek.client.consumer.loan import LOAN_MAX, Loan
+from odradek.client.consumer.loan import LOAN_MAX, Loan, LoanDeserializer
 from odradek.client.errors import OdradekError, from_proto
 from odradek.client.records import QueueMessage
 from odradek.client.runtime.event_loop import steady_ms
@@ -93,7 +93,7 @@ class QueueConsumerState:
         """By their numbers, in the order of their deliveries. Lost ones are left out."""
         self._arrived: deque[tuple[QueueMessage, MessageLock]] = deque()
         self.loan: Loan[QueueMessage] = Loan()
-        self._unclaimed: dict[int, MessageLock] = {}
+        self._unsettled: dict[int, MessageLock] = {}
         """The messages that the program can still settle, by its ids."""
         self._lost_count = 0
         """The lost messages that the program has taken and not settled."""
@@ -113,19 +113,20 @@ class QueueConsumerState:
         lock.is_taken = True
         return message
 
-    def lend(self) -> None:
+    def lend(self, deserializer: LoanDeserializer[QueueMessage] | None) -> None:
         """Offer the next messages in `loan`, after `take` has returned one."""
         assert self.joined is not None, "messages are lent without a node"
-        self.loan.begin([message for message, _ in islice(self._arrived, LOAN_MAX)])
+        messages = [message for message, _ in islice(self._arrived, LOAN_MAX)]
+        self.loan.begin(messages if deserializer is None else deserializer.of_lent(messages))
 
     def end_loan(self) -> None:
         if self.loan.uncounted:
             for _ in range(self.loan.end()):
                 self._hand_out()
 
-    def claim(self, message_id: int) -> MessageLock:
-        """Return a message's lock for `settle`, and raise ValueError the second time. Any thread may call this."""
-        if (lock := self._unclaimed.pop(message_id, None)) is None:
+    def lock_to_settle(self, message_id: int) -> MessageLock:
+        """Return a message's lock, and raise ValueError the second time. Any thread may call this."""
+        if (lock := self._unsettled.pop(message_id, None)) is None:
             raise ValueError("this message is settled already, or is from another consumer")
         return lock
 
@@ -231,7 +232,7 @@ class QueueConsumerState:
                 size = len(record.value or b"")
                 self._last_id += 1
                 lock = MessageLock(self._last_id, number, receipt, *record[:3], size, now_ms)
-                self._locks[number] = self._unclaimed[lock.id] = lock
+                self._locks[number] = self._unsettled[lock.id] = lock
                 self._arrived.append((QueueMessage._make((*record, count, lock.id)), lock))
         if response.HasField("credit"):
             self._confirmed_credit = max(response.credit, self._sent_credit)
@@ -250,6 +251,6 @@ class QueueConsumerState:
             if lock.is_in_progress:
                 self._lost_count += 1
             elif not lock.is_taken:
-                self._unclaimed.pop(lock.id, None)
+                self._unsettled.pop(lock.id, None)
         self._arrived = deque(one for one in self._arrived if not one[1].is_lost)
         self._unsent = [lock for lock in self._locks.values() if lock.verdict and not lock.is_accept_sent]

@@ -27,7 +27,7 @@ class BatchIdentity(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class EntryList:
-    """The records of one `send_many`, and the size of each."""
+    """Records that enter the accumulator together, as from one `send_many`, and the size of each."""
 
     entries: list[Entry]
     sizes: list[int]

@@ -180,10 +180,6 @@ _background = BackgroundLoop()
 _started_without_address: WeakSet[BlockingClient[Any]] = WeakSet()
 
 
-def current_background() -> BackgroundLoop:
-    return _background
-
-
 def _after_fork() -> None:
     global _background
     _background = BackgroundLoop(_background)

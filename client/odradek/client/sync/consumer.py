@@ -17,14 +17,13 @@ from functools import partial, wraps
 from typing import Any, Final, Generic, Self, TypeAlias, Unpack
 
 from odradek.client.consumer import consumer
-from odradek.client.errors import ClosedError, DeserializationError
+from odradek.client.errors import ClosedError
 from odradek.client.records import ConsumerRecord, K, OutputRecord, TopicPartition, V
 from odradek.client.runtime.event_loop import steady_ms
-from odradek.client.serializers import deserialized
 from odradek.client.sync.background import BlockingClient, blocking
 
 _ITERATION_POLL_MS: Final = 60_000
-_NOTHING: Final[Iterator[ConsumerRecord]] = iter(())
+_NOTHING: Final[Iterator[ConsumerRecord[Any, Any]]] = iter(())
 
 _Take: TypeAlias = Callable[["_PolledConsumer"], list[ConsumerRecord[Any, Any]]]
 
@@ -103,8 +102,8 @@ class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
     has records, because it would mark those as processed. Call `stop` from a signal handler or another thread to end
     the loop.
 
-    `on_assigned` and `on_revoked` must be plain functions, and run in the thread that reads. So do deserializers in a
-    loop over the consumer. `poll` runs them in a background thread, where they must not block.
+    `on_assigned` and `on_revoked` must be plain functions, and run in the thread that reads. Deserializers run in a
+    background thread, and must not block.
     """
 
     def __init__(
@@ -118,26 +117,19 @@ class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
     def __next__(self) -> ConsumerRecord[V, K]:
         """Wait for the next record. The iteration ends when the consumer is stopped or closed."""
         try:
-            background = self._started()
-            client = self._client
-            record = None if client._is_stopped else next(client.borrower.lent, None)
-            if record is None:
-                record = self._next_and_borrow()
+            self._started()
+            if not self._client._is_stopped:
+                for (
+                    lent
+                ) in self._client.borrower.lent:  # unlike a call of `next`, this gives Ctrl-C no chance
+                    return lent
+            return self._next_and_borrow()
         except ClosedError:
             if self._is_closed or self._client._is_closed:
                 raise StopIteration from None
             raise
-        if not (client._of_key or client._of_value):
-            return record  # type: ignore[return-value]
-        try:
-            return deserialized(record, client._of_key, client._of_value)
-        except DeserializationError:
-            raise
-        except BaseException:  # Ctrl-C
-            background.loop.call_soon_threadsafe(client.put_back, _Taken([record]))
-            raise
 
-    def _next_and_borrow(self) -> ConsumerRecord:
+    def _next_and_borrow(self) -> ConsumerRecord[V, K]:
         while not self._client._is_stopped:
             taken = self._read(_PolledConsumer._take_and_lend, _ITERATION_POLL_MS)
             if taken.records:
@@ -173,9 +165,8 @@ class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
     def acknowledge(self, record: ConsumerRecord[Any, Any]) -> None:
         background = self._started()
         self._client._check_group()
-        if not isinstance(record, ConsumerRecord):
-            raise TypeError(f"expected a ConsumerRecord, not {type(record).__name__}")
-        background.post(partial(self._client.acknowledge, record))
+        place = ConsumerRecord(record.topic, record.partition, record.offset, 0, None, None)  # or raise here
+        background.post(partial(self._client.acknowledge, place))
 
     def transact(self, records: Iterable[OutputRecord]) -> bool:
         """Write `records` and commit the consumed offsets in one transaction, as `odradek.client.Consumer.transact`

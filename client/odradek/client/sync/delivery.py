@@ -12,6 +12,7 @@ import logging
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future
+from contextlib import suppress
 from typing import Any, TypeVar
 
 from odradek.client.producer.deliveries import UnretrievedFailures
@@ -36,7 +37,8 @@ class FailureLog:
         if self._failures is not None:
             self._failures.add(delivery)
         if str(error) != self.last_error:
-            log.warning("records were not delivered: %s", error)
+            with suppress(Exception):  # of a program's log handler, which must not stop the producer
+                log.warning("records were not delivered: %s", error)
         self.last_error = str(error)
 
 
@@ -61,7 +63,7 @@ class _Watchers:
 
 
 class Delivery(Future[T]):
-    """The outcome of a `send`. Only the event loop completes it, and it cannot be cancelled."""
+    """The outcome of a `send`. Only the event loop completes it, never with None, and it cannot be cancelled."""
 
     _result = None
     _exception = None
@@ -141,7 +143,7 @@ class Delivery(Future[T]):
     @property
     def _condition(self) -> threading.RLock:  # type: ignore[override]
         watchers = self._watched()
-        if self.done():  # perhaps before there were watchers
+        if self.done():  # the event loop may have finished before there were watchers, so catch up
             watchers.finish(self)
         return watchers.lock
 

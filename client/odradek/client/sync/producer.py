@@ -136,15 +136,22 @@ class _QueueProducer(producer.Producer[Any, Any]):
 
     def _in_lists(self, queued: list[_Queued]) -> Iterator[tuple[Checked | CheckedList, Promise]]:
         """Combine neighbouring records that name the same topic and partition. A list costs far less to batch."""
-        # A program's partitioner may raise for one record, which has to fail alone.
-        may_combine = self._settings.partitioner is partition_for
         for _, neighbours in groupby(queued, itemgetter(0, 1)):
             run = list(neighbours)
-            if may_combine and len(run) > 1 and EntryList not in map(type, map(itemgetter(2), run)):
+            if len(run) > 1 and self._may_combine(run):
                 yield _as_list(run)
             else:
                 for topic, partition, content, size, promise in run:
                     yield (topic, partition, content, size), promise  # type: ignore[misc]
+
+    def _may_combine(self, run: list[_Queued]) -> bool:
+        if (
+            self._settings.partitioner is not partition_for
+        ):  # it may raise for one record, which has to fail alone
+            return False
+        # A list would wait for room as a whole, and so behind records that cannot be delivered.
+        fits = self.buffered_bytes + sum(map(itemgetter(3), run)) <= self._max_buffered_bytes
+        return fits and EntryList not in map(type, map(itemgetter(2), run))
 
     async def _flush(self) -> None:
         await self.drain()

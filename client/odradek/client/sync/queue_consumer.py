@@ -2,47 +2,39 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+import logging
 from functools import partial, wraps
 from typing import Any, Generic, Self, Unpack
 
 from odradek.client.consumer import queue_consumer
-from odradek.client.consumer.queue_state import Disposition, MessageLock
+from odradek.client.consumer.queue_state import MessageLock
 from odradek.client.errors import ClosedError
 from odradek.client.records import K, QueueMessage, V
-from odradek.client.runtime.event_loop import steady_ms
-from odradek.client.runtime.timeouts import TimeLimit
-from odradek.client.sync.background import BlockingClient, blocking, current_background
+from odradek.client.sync.background import BlockingClient, blocking
+
+log = logging.getLogger(__name__)
 
 
 class _LendingQueueConsumer(queue_consumer.QueueConsumer[Any, Any]):
-    """The asyncio consumer behind `sync.QueueConsumer`. Other threads take its messages from a loan, deserialize them,
-    and settle them without waiting."""
+    """The asyncio consumer behind `sync.QueueConsumer`. Other threads take most of its messages from a loan."""
 
-    async def take_and_lend(self, deadline_ms: int | None) -> QueueMessage | None:
-        with suppress(TimeoutError):
-            async with TimeLimit(None if deadline_ms is None else (deadline_ms - steady_ms()) / 1000):
-                if (message := await self._take()) is not None:
-                    self._state.lend()
-                return message
-        return None
+    async def receive_and_lend(self, timeout_ms: int | None) -> QueueMessage[Any, Any] | None:
+        if (message := await self.receive(timeout_ms)) is not None:
+            self._state.lend(self._deserializer)
+        return message
 
-    def _settle_nowait(self, message: QueueMessage[Any, Any], verdict: Disposition) -> None:
+    def accept_posted(self, lock: MessageLock) -> None:
         if self._is_closed:
-            raise ClosedError("the consumer is closed")
-        current_background().post(partial(self._send_unless_closed, self._claim(message), verdict))
-
-    def _send_unless_closed(self, lock: MessageLock, verdict: Disposition) -> None:
-        if not self._is_closed:  # by another thread, which has returned the message to the queue
-            self._send_verdict(lock, verdict)
+            log.warning("a message may be delivered again: another thread has closed the consumer")
+        else:
+            self._send_verdict(lock, queue_consumer.ACCEPT)
 
 
 class QueueConsumer(BlockingClient[_LendingQueueConsumer], Generic[V, K]):
     """The blocking form of `odradek.client.QueueConsumer`. Use it in a `with` block and a `for` loop.
 
     Threads that share the consumer get different messages, so set `credit` (how many messages the consumer may hold at
-    once) to the number of threads. Call `stop` from a signal handler or another thread to end the loop.
-    Deserializers run in the thread that receives the message."""
+    once) to the number of threads. Call `stop` from a signal handler or another thread to end the loop."""
 
     def __init__(
         self,
@@ -66,22 +58,18 @@ class QueueConsumer(BlockingClient[_LendingQueueConsumer], Generic[V, K]):
 
     def receive(self, timeout_ms: int | None = None) -> QueueMessage[V, K] | None:
         """Wait for the next message. Returns None after `timeout_ms`, or when the consumer has stopped."""
-        background = self._started()
-        client = self._client
-        deadline_ms = None if timeout_ms is None else steady_ms() + timeout_ms
-        while True:
-            message = next(client._state.loan.items, None)
-            if message is None:
-                message = background.run(partial(client.take_and_lend, deadline_ms))
-            if message is None:
-                return None
-            if (decoded := client._decoded(message)) is not None:
-                return decoded
+        self._started()
+        for lent in self._client._state.loan.items:  # unlike a call of `next`, this gives Ctrl-C no chance
+            return lent  # type: ignore[return-value]
+        message: QueueMessage[V, K] | None = self._run(lambda client: client.receive_and_lend(timeout_ms))
+        return message
 
     @wraps(queue_consumer.QueueConsumer.accept_nowait)
     def accept_nowait(self, message: QueueMessage[Any, Any]) -> None:
-        self._started()
-        self._client.accept_nowait(message)
+        background = self._started()
+        if self._is_closed:
+            raise ClosedError("the consumer is closed")
+        background.post(partial(self._client.accept_posted, self._client._lock_to_settle(message)))
 
     stop = blocking(queue_consumer.QueueConsumer.stop)
     joined = blocking(queue_consumer.QueueConsumer.joined)

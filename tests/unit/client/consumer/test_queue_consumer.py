@@ -177,3 +177,13 @@ async def test_a_message_comes_again_if_its_handler_swallows_the_cancellation(lo
                 )
                 assert await asyncio.wait_for(begun.get(), 30) == b"a"
                 worker.cancel()
+
+
+async def test_flush_stores_an_accept_although_the_end_of_the_program_has_cancelled_the_stream():
+    async with Broker() as broker, broker.producer() as producer:
+        await producer.publish(await broker.create_queue("mails"), b"a")
+        async with broker.queue_consumer("mails") as consumer:
+            consumer.accept_nowait(await anext(consumer))
+            consumer._stream._task.cancel()
+            await asyncio.wait_for(consumer.flush(), 30)
+            assert not consumer._state.has_locks

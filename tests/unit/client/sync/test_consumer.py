@@ -131,21 +131,34 @@ def test_finished_records_are_committed_while_the_loop_is_stuck_at_the_next(brok
         assert next(consumer).offset == 8
 
 
-def test_a_loop_deserializes_only_what_it_gets_and_repeats_it_after_ctrl_c(broker):
-    seen, errors = [], {2: KeyboardInterrupt, 4: ValueError}
+def test_a_loop_deserializes_each_record_once_and_out_of_reach_of_signal_handlers(broker):
+    seen = []
 
     def deserialize(data):
-        seen.append((int(data), threading.current_thread()))
-        if error := errors.pop(int(data), None):
-            raise error
-        return int(data)
+        assert threading.current_thread() is not threading.main_thread()
+        seen.append(int(data))
+        return 60 // (int(data) - 3)
 
     with broker.consumer("t", group_id="g", value_deserializer=deserialize) as consumer:
-        assert [next(consumer).value for _ in range(2)] == [0, 1]
-        with pytest.raises(KeyboardInterrupt):
+        for value in -20, -30, -60:
+            assert next(consumer).value == value
+            consumer.commit()  # ends the loan
+        with pytest.raises(DeserializationError, match=r"record 3 .* ZeroDivisionError"):
             next(consumer)
-        assert [next(consumer).value for _ in range(2)] == [2, 3]
-        with pytest.raises(DeserializationError):
-            next(consumer)
-        assert next(consumer).value == 5
-    assert seen == [(number, threading.current_thread()) for number in (0, 1, 2, 2, 3, 4, 5)]
+        assert [next(consumer).value for _ in range(2)] == [60, 30]
+    assert seen == list(range(len(seen)))
+
+
+def test_a_loop_gets_the_record_of_an_interrupted_read_before_those_that_were_lent(broker, monkeypatch):
+    def interrupted(background, function):
+        monkeypatch.undo()
+        background.run(function)
+        raise KeyboardInterrupt
+
+    with broker.consumer("t", group_id="g") as consumer:
+        for offset in range(5):
+            assert next(consumer).offset == offset
+            consumer.commit()
+            monkeypatch.setattr(BackgroundLoop, "run", interrupted)
+            with pytest.raises(KeyboardInterrupt):
+                next(consumer)

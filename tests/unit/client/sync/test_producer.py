@@ -88,6 +88,26 @@ def test_records_that_are_batched_together_get_their_own_results(broker):
     assert dict(enumerate(future.result(0) for future in sent)) == stored
 
 
+def test_records_pass_one_that_is_stuck_in_a_small_buffer(broker):
+    with broker.producer(max_buffered_bytes=2_000) as producer:
+        producer.publish("t", b"")
+        broker.faults.fail("LogService/Metadata", error="LEADER_NOT_AVAILABLE")
+        stuck = producer.send("unknown", b"")
+        sent = producer._run(lambda _: [producer.send("t", bytes(100)) for _ in range(50)])  # in one drain
+        assert sent[-1].result(30).offset == 50 and not stuck.done()
+        with pytest.raises(ClosedError):
+            producer.close(timeout_ms=1)
+
+
+def test_a_log_handler_that_raises_does_not_stop_the_producer(broker, monkeypatch):
+    monkeypatch.setattr("odradek.client.sync.delivery.log.warning", lambda *_: 1 / 0)
+    with broker.producer() as producer:
+        assert isinstance(
+            producer.send("t", b"", timestamp_ms=time.time_ns()).exception(30), InvalidRecordError
+        )
+        assert producer.publish("t", b"").offset == 0
+
+
 def test_a_partitioner_that_raises_fails_only_that_record(broker):
     with broker.producer(partitioner=lambda key, _: 0 // int(key)) as producer:
         sent = [producer.send("t", b"", b"%d" % key) for key in (1, 0, 2)]
