@@ -40,7 +40,7 @@ PROGRAMS = {
     "produce": (_COMMAND.format(["produce", "orders"]), ["odradek.client.consumer"]),
     "consume": (_COMMAND.format(["consume", "orders", "-e"]), ["odradek.client.producer"]),
     "list": (_COMMAND.format(["topic", "list"]), ["odradek.client.consumer", "odradek.client.producer"]),
-    "script": (_SCRIPT, ["argparse"]),
+    "script": (_SCRIPT, ["argparse", "odradek.client.admin", "odradek.client.consumer"]),
 }
 
 

@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from functools import partial
 from itertools import groupby
 from operator import itemgetter
-from typing import Any, Final, Generic, TypeAlias, Unpack
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeAlias, Unpack
 
 from odradek.client import tracing
 from odradek.client.errors import ClosedError
@@ -26,9 +26,11 @@ from odradek.client.producer import producer
 from odradek.client.queue_options import CheckedOptions, QueueOptions, checked_options
 from odradek.client.records import HeadersLike, K, RecordMetadata, V
 from odradek.client.sync.background import BackgroundLoop, BlockingClient
-from odradek.client.sync.consumer import Consumer
 from odradek.client.sync.delivery import AwaitedDelivery, Delivery, FailureLog
 from odradek.proto.kafka.partitioner import partition_for
+
+if TYPE_CHECKING:
+    from odradek.client.sync.consumer import Consumer
 
 QUEUE_BYTES: Final = 128 * 1024
 """After so many bytes, `send` waits until the queue has moved into the buffer of the producer."""
