@@ -47,7 +47,8 @@ PROGRAMS = {
 @pytest.mark.parametrize("name", PROGRAMS)
 def test_a_short_program_imports_nothing_that_it_does_not_use(odradek_broker, name):
     program, unused = PROGRAMS[name]
-    odradek_broker.create_topic("orders")
+    with odradek_broker.producer() as producer:
+        producer.publish("orders", b"first")
     # Python itself imports some of these, depending on its version and on the installed packages.
     whole = (
         f"import sys, asyncio, grpc.aio\nbefore, address = set(sys.modules), sys.argv[1]\n{program}\n"
