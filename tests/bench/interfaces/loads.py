@@ -49,7 +49,7 @@ class Comparison(NamedTuple):
         return [one * _PER_SECOND[self.unit] for one in seconds]
 
 
-_MANY, _FILE, _ENCODED = (20_000, 200_000), (10_000, 100_000), (5000, 50_000)
+_LINES, _RECORDS, _ROWS, _ENCODED = (20_000, 200_000), (10_000, 100_000), (6000, 60_000), (3000, 30_000)
 _OF_A_RECORD = {"counted": "bytes", "unit": "ms"}
 
 
@@ -60,14 +60,14 @@ def _queue(name, method, sizes, target):
 
 
 _CLIENT = [
-    Comparison("loop-plain", "Loop over a `Consumer`", client_loads.loop, CONFLUENT, _FILE, 2),
-    Comparison("loop-json", "The loop with a deserializer", client_loads.loop_json, CONFLUENT, _FILE, 2),
+    Comparison("loop-plain", "Loop over a `Consumer`", client_loads.loop, CONFLUENT, _RECORDS, 2),
+    Comparison("loop-json", "The loop with a deserializer", client_loads.loop_json, CONFLUENT, _RECORDS, 2),
     Comparison(
         "commit", "The loop with a `commit` each", client_loads.commit_each, CONFLUENT, (100, 1000), 3
     ),
     _queue("nowait", "accept_nowait", (1000, 10_000), target=2),
     _queue("accept", "accept", (100, 1000), target=None),
-    Comparison("send", "`Producer.send`", client_loads.send, CONFLUENT, _FILE, 2.5),
+    Comparison("send", "`Producer.send`", client_loads.send, CONFLUENT, _RECORDS, 2.5),
     Comparison(
         "publish",
         "Wait for one `publish`",
@@ -101,13 +101,13 @@ def _encode(name, words, measure):
 _COMMAND = [
     _start("start-kcat", KCAT),
     _start("start-script", SCRIPT),
-    Comparison("produce-lines", "`produce`", command_loads.produce_lines, KCAT, _MANY, 3, "lines"),
-    Comparison("produce-csv", "`produce -f csv`", command_loads.produce_csv, SCRIPT, _FILE, 1),
-    Comparison("produce-json", "`produce -f json`", command_loads.produce_json, SCRIPT, _FILE, 1),
+    Comparison("produce-lines", "`produce`", command_loads.produce_lines, KCAT, _LINES, 3, "lines"),
+    Comparison("produce-csv", "`produce -f csv`", command_loads.produce_csv, SCRIPT, _ROWS, 1),
+    Comparison("produce-json", "`produce -f json`", command_loads.produce_json, SCRIPT, _ROWS, 1),
     _encode("csv", "CSV as Avro", partial(command_loads.encode_avro, form="csv")),
     _encode("json", "JSON as Avro", partial(command_loads.encode_avro, form="json")),
     _encode("protobuf", "JSON as Protobuf", command_loads.encode_protobuf),
-    Comparison("consume-json", "`consume -f json`", command_loads.consume_json, KCAT, _MANY, 1.5),
+    Comparison("consume-json", "`consume -f json`", command_loads.consume_json, KCAT, _LINES, 1.5),
 ]
 _on_node = partial(Comparison, runs=Runs.WARM)
 _HTTP = [
@@ -117,8 +117,8 @@ _HTTP = [
     ),
 ]
 _GO = [
-    Comparison("go-publish", "`Publish`", go_loads.publish, FRANZ, _FILE, 3),
-    Comparison("go-consume", "`Consume` in a group", go_loads.consume, FRANZ, _FILE, 3),
+    Comparison("go-publish", "`Publish`", go_loads.publish, FRANZ, _RECORDS, 3),
+    Comparison("go-consume", "`Consume` in a group", go_loads.consume, FRANZ, _RECORDS, 3),
 ]
 _AMQP = [
     _on_node(
