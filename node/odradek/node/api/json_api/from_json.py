@@ -189,6 +189,6 @@ def _exact(text: Raw) -> Steps[bytes]:
     data = bytes(text)
     if not data.isascii() and not (yield from outline.is_utf8(data)):
         raise FieldError("the JSON is not in UTF-8")
-    if excess := (yield from outline.excess_of(data)):
+    if outline.may_exceed(data) and (excess := (yield from outline.excess_of(data))):
         raise FieldError(f"the JSON has {excess}: send it as text")
     return data

@@ -19,6 +19,7 @@ DIGITS_MAX: Final = 4000
 """The limits for the JSON of a key or value. Clients' parsers have limits for both, and one record beyond them would
 make a whole response unreadable."""
 PIECE_BYTES: Final = 48 * 1024
+"""A multiple of 3, so that a piece needs no padding in base64."""
 
 _LEVEL_CHANGES: Final = bytes.maketrans(b"[{]},", b"\x01\x01\xff\xff\x00")
 _NO_SIGNS: Final = bytes(set(range(256)) - set(b"[{]},"))
@@ -39,10 +40,15 @@ def has_more_than(count: int, text: bytes) -> Steps[bool]:
     return False
 
 
+def may_exceed(text: bytes) -> bool:
+    """Return whether JSON has enough bytes or brackets to need `excess_of`. Most keys and values do not."""
+    if len(text) <= 2 * DEPTH_MAX:
+        return False
+    return len(text) > DIGITS_MAX or text.count(b"[") + text.count(b"{") > DEPTH_MAX
+
+
 def excess_of(text: bytes) -> Steps[str]:
     """Return the limit that the JSON of a key or value exceeds, as words for its sender, or ""."""
-    if len(text) <= DIGITS_MAX and text.count(b"[") + text.count(b"{") <= DEPTH_MAX:
-        return ""
     level, digits = 0, b""
     for piece in _outside_strings(text):
         levels = list(

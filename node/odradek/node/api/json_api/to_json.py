@@ -2,151 +2,179 @@
 
 The result is that of protobuf's `json_format` with all fields that have no presence, which works only in one go.
 On request, keys and values are text or JSON instead of base64, where that loses nothing.
+
+A list is written in batches, and a batch field by field, so that a field's kind is looked at once for many messages.
+A long value or list leaves a gap in the text of its batch, which is filled when the text before it has been yielded.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Generator, Iterable, Iterator
-from functools import cache, partial
-from json.encoder import encode_basestring
+from collections.abc import Iterable, Iterator
+from itertools import chain, compress, groupby, islice
+from operator import attrgetter, methodcaller
 from typing import Any, Final
 
 from msgspec import DecodeError, Raw
 from msgspec.json import Decoder, encode
 
-from odradek.common.slices import Steps
 from odradek.node.api.json_api import outline
 from odradek.node.api.json_api.fields import JsonField, fields_of
-from odradek.node.api.json_api.outline import PIECE_BYTES
 
-_FRAGMENT_LENGTH: Final = 2048
-"""Text is collected up to this length before it is yielded."""
-_NUMBERS_AT_ONCE: Final = 500
+_BATCH_LENGTH: Final = 64
+_NESTED_MAX: Final = 400
+"""The lists in one field of a batch leave gaps if they have more elements together."""
+_SHORT_BYTES: Final = 1024
+"""A longer value leaves a gap."""
+_GAP: Final = "\0"
+"""Stands on both sides of a gap's number. JSON has this character only as an escape."""
 _ANY: Final = Decoder(Raw)
 
-_Writing = Generator[str | None, None, str]
-"""A function that is given the text not yet yielded, adds to it, and returns what it has not yielded in turn."""
+_Fragments = Iterable[str | None]
 
 
 def fragments(message: Any, wanted: str = "base64") -> Iterator[str | None]:
     """Yield the JSON text of `message`, and None for a mere pause.
 
     `wanted` is the format of keys and values, one of `fields.FORMATS`."""
-    yield (yield from _message("", message, message.DESCRIPTOR, wanted))
+    batch = _JsonBatch()
+    yield from batch.filled(batch.messages(message.DESCRIPTOR, [message], wanted)[0])
 
 
-def is_json(data: bytes) -> Steps[bool]:
+class _JsonBatch:
+    """Writes the values of one batch. Its methods take a list of values, and return a text for each."""
+
+    def __init__(self) -> None:
+        self._gaps: list[_Fragments] = []
+
+    def filled(self, text: str) -> _Fragments:
+        for index, part in enumerate(text.split(_GAP)):
+            yield from self._gaps[int(part)] if index % 2 else (part,)
+
+    def messages(self, descriptor: Any, messages: list[Any], wanted: str) -> list[str]:
+        if wanted != "json" or "is_cut" not in descriptor.fields_by_name:
+            return self._objects(descriptor, messages, wanted)
+        texts = []
+        for is_cut, alike in groupby(messages, attrgetter("is_cut")):
+            # The beginning of a number would pass for the number.
+            texts += self._objects(descriptor, list(alike), "text" if is_cut else wanted)
+        return texts
+
+    def elements(self, field: JsonField, values: list[Any], wanted: str) -> list[str]:
+        """Write elements of a list, or the pairs of key and value of a map."""
+        if not field.is_map:
+            return self._values(field, values, wanted)
+        texts = self._values(fields_of(field.type)[1], [value for _, value in values], wanted)
+        return [f"{encode(str(key)).decode()}:{text}" for (key, _), text in zip(values, texts, strict=True)]
+
+    def _objects(self, descriptor: Any, messages: list[Any], wanted: str) -> list[str]:
+        columns = []
+        for field in fields_of(descriptor):
+            if not field.has_presence:
+                columns.append(self._members(field, messages, wanted))
+            elif any(is_set := list(map(methodcaller("HasField", field.name), messages))):
+                texts = iter(self._members(field, compress(messages, is_set), wanted))
+                columns.append([next(texts) if one else "" for one in is_set])
+        rows = map("".join, zip(*columns, strict=True)) if columns else [""] * len(messages)
+        return [f"{{{row[1:]}}}" for row in rows]
+
+    def _members(self, field: JsonField, messages: Iterable[Any], wanted: str) -> list[str]:
+        """Write one field of each message, with a comma and its name."""
+        values = list(map(attrgetter(field.name), messages))
+        if field.alternatives and wanted != "base64":
+            parts = [_record_data(field, one, wanted) for one in values]
+            return [
+                "," + ("".join(filter(None, member)) if len(one) <= _SHORT_BYTES else self._gap(member))
+                for one, member in zip(values, parts, strict=True)
+            ]
+        name = f',"{field.json_name}":'
+        if not field.is_repeated:
+            return [name + text for text in self._values(field, values, wanted)]
+        opening, closing = "{}" if field.is_map else "[]"
+        return [f"{name}{opening}{text}{closing}" for text in self._lists(field, values, wanted)]
+
+    def _lists(self, field: JsonField, lists: list[Any], wanted: str) -> list[str]:
+        lengths = list(map(len, lists))
+        if not any(lengths):
+            return [""] * len(lists)
+        rests = [iter(one.items() if field.is_map else one) for one in lists]
+        if sum(lengths) > _NESTED_MAX:
+            return [self._gap(_long_list(field, rest, wanted)) for rest in rests]
+        texts = iter(self.elements(field, list(chain.from_iterable(rests)), wanted))
+        return [",".join(islice(texts, length)) for length in lengths]
+
+    def _values(self, field: JsonField, values: list[Any], wanted: str) -> list[str]:
+        match field.kind:
+            case "message":
+                return self.messages(field.type, values, wanted)
+            case "string" | "bytes":
+                return [
+                    encode(one).decode()
+                    if len(one) <= _SHORT_BYTES
+                    else self._gap(_quoted(outline.pieces(one)))
+                    for one in values
+                ]
+            case "int64":
+                return [f'"{one}"' for one in values]
+            case "bool":
+                return ["true" if one else "false" for one in values]
+            case "enum":
+                known = field.type.values_by_number
+                names = {one: f'"{known[one].name}"' if one in known else str(one) for one in set(values)}
+                return [names[one] for one in values]
+            case "double":
+                return list(map(_double, values))
+        assert field.kind == "int32", field
+        return [f"{one}" for one in values]
+
+    def _gap(self, parts: _Fragments) -> str:
+        self._gaps.append(parts)
+        return f"{_GAP}{len(self._gaps) - 1}{_GAP}"
+
+
+def _long_list(field: JsonField, rest: Iterator[Any], wanted: str) -> _Fragments:
+    comma = ""
+    while values := list(islice(rest, _BATCH_LENGTH)):
+        batch = _JsonBatch()
+        yield from batch.filled(comma + ",".join(batch.elements(field, values, wanted)))
+        comma = ","
+
+
+def _record_data(field: JsonField, data: bytes, wanted: str) -> _Fragments:
+    """Write a key or value as a member: in the wanted format if `data` has it, else as text, else in base64."""
+    as_text, as_json = field.alternatives
+    if not data.isascii() and not (yield from outline.is_utf8(data)):
+        yield f'"{field.json_name}":'
+        yield from _quoted(outline.pieces(data))
+    elif (
+        wanted == "json"
+        and _is_json(data)
+        and not (outline.may_exceed(data) and (yield from outline.excess_of(data)))
+    ):
+        yield f'"{as_json.json_name}":'
+        yield from outline.decoded(data)
+    else:
+        yield f'"{as_text.json_name}":'
+        yield from _quoted(outline.decoded(data))
+
+
+def _is_json(data: bytes) -> bool:
     """Return whether UTF-8 is one JSON value with nothing around it, so that a request with it stores these bytes."""
     try:
-        is_whole = len(_ANY.decode(data)) == len(data)
+        return len(_ANY.decode(data)) == len(data)
     except (DecodeError, RecursionError):
         return False
-    return is_whole and not (yield from outline.excess_of(data))
 
 
-def _message(text: str, message: Any, descriptor: Any, wanted: str) -> _Writing:
-    if wanted == "json" and descriptor.name == "FoundRecord" and message.is_cut:
-        wanted = "text"  # the beginning of a number would pass for the number
-    sign = "{"
-    for name, json_name, has_presence, write, field in _layout_of(descriptor):
-        if has_presence and not message.HasField(name):
-            continue
-        value = getattr(message, name)
-        if field.is_repeated:
-            opening, closing = "{}" if field.is_map else "[]"
-            text += f'{sign}"{json_name}":{opening}'
-            if value:
-                text = yield from _elements(text, field, write, value, wanted)
-            text += closing
-        elif write:
-            text += f'{sign}"{json_name}":{write(value)}'
-        elif field.alternatives and wanted != "base64":
-            text = yield from _record_data(text + sign, field, value, wanted)
-        else:
-            text = yield from _value(f'{text}{sign}"{json_name}":', field, value, wanted)
-        sign = ","
-    return text + ("{}" if sign == "{" else "}")
-
-
-@cache
-def _layout_of(descriptor: Any) -> list[tuple[str, str, bool, Callable[[Any], str] | None, JsonField]]:
-    return [
-        (one.name, one.json_name, one.has_presence, _writer_of(one), one) for one in fields_of(descriptor)
-    ]
-
-
-def _writer_of(field: JsonField) -> Callable[[Any], str] | None:
-    """Return the function that writes a value of `field`, or None if the value may be long."""
-    if field.kind == "enum":
-        return partial(_enum, {one.number: f'"{one.name}"' for one in field.type.values})
-    writers: dict[str, Callable[[Any], str]] = {
-        "bool": ("false", "true").__getitem__,
-        "double": _double,
-        "int32": str,
-        "int64": '"%d"'.__mod__,
-    }
-    return writers.get(field.kind)
-
-
-def _enum(names: dict[int, str], number: int) -> str:
-    return names.get(number) or str(number)
+def _quoted(pieces: Iterable[str | bytes]) -> _Fragments:
+    """Write the pieces of a text, or those of bytes in base64, as one string."""
+    yield '"'
+    for piece in pieces:
+        yield encode(piece).decode()[1:-1]
+    yield '"'
 
 
 def _double(value: float) -> str:
     if math.isfinite(value):
         return repr(value)
     return '"NaN"' if math.isnan(value) else '"Infinity"' if value > 0 else '"-Infinity"'
-
-
-def _elements(text: str, field: JsonField, write: Any, values: Any, wanted: str) -> _Writing:
-    comma = ""
-    if write:
-        for start in range(0, len(values), _NUMBERS_AT_ONCE):
-            yield text
-            text, comma = comma + ",".join(map(write, values[start : start + _NUMBERS_AT_ONCE])), ","
-        return text
-    for one in values:
-        if field.is_map:
-            text += f"{comma}{encode_basestring(str(one))}:"
-            text = yield from _value(text, fields_of(field.type)[1], values[one], wanted)
-        else:
-            text = yield from _value(text + comma, field, one, wanted)
-        if len(text) > _FRAGMENT_LENGTH:
-            yield text
-            text = ""
-        comma = ","
-    return text
-
-
-def _value(text: str, field: JsonField, value: Any, wanted: str) -> _Writing:
-    if field.kind == "message":
-        return _message(text, value, field.type, wanted)
-    if field.kind not in ("bytes", "string") and (write := _writer_of(field)):
-        return _joined(text, [write(value)], "")
-    # The length of a piece is a multiple of 3, so it needs no padding in base64.
-    return _joined(text + '"', map(_escaped, outline.pieces(value)), '"')
-
-
-def _record_data(text: str, field: JsonField, data: bytes, wanted: str) -> _Writing:
-    """Write a key or value with its name: in the wanted format if `data` has it, else as text, else in base64."""
-    if not data.isascii() and not (yield from outline.is_utf8(data)):
-        return (yield from _value(f'{text}"{field.json_name}":', field, data, wanted))
-    as_text, as_json = field.alternatives
-    if wanted == "json" and (yield from is_json(data)):
-        return (yield from _joined(f'{text}"{as_json.json_name}":', outline.decoded(data), ""))
-    return (yield from _joined(f'{text}"{as_text.json_name}":"', map(_escaped, outline.decoded(data)), '"'))
-
-
-def _escaped(piece: str | bytes) -> str:
-    """Return what stands between the quotes for a text, or for bytes in base64."""
-    return encode(piece)[1:-1].decode()
-
-
-def _joined(text: str, parts: Iterable[str], end: str) -> _Writing:
-    for part in parts:
-        if len(text) > PIECE_BYTES // 2:
-            yield text
-            text = ""
-        text += part
-    return text + end

@@ -13,7 +13,7 @@ from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.api.json_api.from_json import to_protobuf
 from odradek.node.api.json_api.to_json import fragments
 from odradek.v1.record_pb2 import Record
-from odradek.v1.record_service_pb2 import FoundRecord
+from odradek.v1.record_service_pb2 import ReadRecordsResponse
 
 DOCUMENT = '{"id": 12345678901234567890123, "a":[1.10, -0, 1e400, true, null, {}, []],\n"a": "ü\\u00fc\\""}'
 
@@ -93,7 +93,11 @@ def test_a_response_names_the_format_and_can_be_published_again(suffixes, values
 
 
 def test_a_cut_number_is_not_json():
-    assert '"valueText":"12"' in written(FoundRecord(record={"value": b"12"}, is_cut=True), "json")
+    page = ReadRecordsResponse(
+        records=[{"record": {"value": b"12"}, "is_cut": bool(at % 2)} for at in range(3)]
+    )
+    found = [one["record"] for one in json.loads(written(page, "json"))["records"]]
+    assert [one.get("valueJson", one.get("valueText")) for one in found] == [12, "12", 12]
 
 
 def test_damaged_json_is_judged_as_by_the_standard_library():

@@ -14,9 +14,10 @@ from tests.support.in_process.step_lengths import counted
 from odradek.common.slices import finish
 from odradek.node.api.grpc.refusal import StatusError
 from odradek.node.api.json_api import from_json, outline, to_json
-from odradek.node.api.json_api.fields import fields_of
+from odradek.node.api.json_api.fields import FORMATS, fields_of
 from odradek.v1.group_service_pb2 import ListGroupLagsRequest
 from odradek.v1.log_service_pb2 import ListOffsetsRequest
+from odradek.v1.record_pb2 import Record
 from odradek.v1.record_service_pb2 import PublishRequest
 from odradek.v1.security_service_pb2 import UpdateQuotasRequest
 from odradek.v1.topic_service_pb2 import CreateTopicRequest
@@ -123,7 +124,33 @@ def test_the_lists_of_a_request_have_a_limit_together(monkeypatch):
 
 def test_a_long_value_is_checked_in_bulk():
     text = json.dumps([{"a": [1.5, None], "b": {"c": 'ä"'}}] * 10_000).encode()
-    assert finish(to_json.is_json(text)) and len(list(to_json.is_json(text))) < 100
+    parts = list(to_json.fragments(Record(value=text), "json"))
+    assert '"valueJson":' in parts and len(parts) < 100
+
+
+@pytest.mark.parametrize("wanted", FORMATS)
+def test_long_values_and_lists_keep_their_places_among_short_ones(wanted):
+    chance = random.Random(0)
+    values = [
+        None,
+        b"",
+        b"\0",
+        b"\x001\0",
+        b"\xff" * 2000,
+        b"[%b1]" % (b"1," * 1000),
+        "ä\0".encode() * 999,
+        b"7",
+    ]
+    records = [
+        Record(
+            key=chance.choice(values),
+            value=chance.choice(values),
+            headers=[{"key": f"\0{at}", "value": chance.choice(values)} for at in range(count)],
+        )
+        for count in [*chance.choices(range(3), k=100), 401, 0, 2]
+    ]
+    message = PublishRequest(records=records)
+    assert parsed("".join(filter(None, to_json.fragments(message, wanted)))) == message
 
 
 @pytest.mark.parametrize("piece_bytes", [1, 2, 3, 7, 1000])
