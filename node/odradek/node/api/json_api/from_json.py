@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
+from collections import deque
 from collections.abc import Callable
 from functools import cache
 from typing import Any, Final
@@ -61,7 +62,7 @@ def to_protobuf(
     message = GetMessageClass(descriptor)()
     try:
         if body and not body.isspace():
-            yield from _JsonReader(elements_max, means_base64).fill(message, descriptor, Raw(body))
+            yield from _JsonReader(elements_max, means_base64).read(message, Raw(body))
     except FieldError as error:
         path = error.path.removeprefix(".")
         raise invalid(f"{path}: {error}", field=path) if path else invalid(str(error)) from None
@@ -104,17 +105,28 @@ class _NameCheck:
 
 
 class _JsonReader:
-    """Fills the message of one request, within the limits of its lists. Raises FieldError."""
+    """Fills the message of one request, within the limits of its lists. Raises FieldError.
+
+    A list is counted when it is found, and converted later. So all headers of a Publish are counted first."""
 
     def __init__(self, elements_max: int, means_base64: bool) -> None:
         self._elements_max = elements_max
         self._means_base64 = means_base64
         self._elements_left = ELEMENTS_IN_ALL_MAX
         self._step_bytes = 0
+        self._lists: deque[Steps[None]] = deque()
         self._names = _NameCheck()
         self._object = Decoder(dict[object, Raw], dec_hook=self._names.check)
 
-    def fill(self, message: Any, descriptor: Any, text: Raw) -> Steps[None]:
+    def read(self, message: Any, text: Raw) -> Steps[None]:
+        try:
+            yield from self._fill(message, message.DESCRIPTOR, text, "")
+            while self._lists:
+                yield from self._lists.popleft()
+        finally:
+            self._lists.clear()  # they refer to this reader
+
+    def _fill(self, message: Any, descriptor: Any, text: Raw, path: str) -> Steps[None]:
         known = _members_by_name(descriptor, self._means_base64)
         self._names.descriptor, self._names.unseen = descriptor, known.copy()
         try:
@@ -134,24 +146,28 @@ class _JsonReader:
                 if field.is_repeated:
                     limit = OWN_LIMITS.get(f"{descriptor.full_name}.{field.name}", self._elements_max)
                     elements = yield from self._elements(field, value, limit)
-                    yield from self._add(getattr(message, field.name), field, convert, elements)
+                    if elements:
+                        values = getattr(message, field.name)
+                        self._lists.append(self._add(values, field, convert, elements, f"{path}.{name}"))
                 elif convert:
                     setattr(message, field.attribute, convert(value))
                 elif field.format == "json":
                     setattr(message, field.attribute, (yield from _exact(value)))
                 else:
                     getattr(message, field.name).SetInParent()
-                    yield from self.fill(getattr(message, field.name), field.type, value)
+                    yield from self._fill(getattr(message, field.name), field.type, value, f"{path}.{name}")
             except FieldError as error:
-                error.path = f".{name}{error.path}"
+                error.path = error.path or f"{path}.{name}"
                 raise
 
     def _elements(self, field: JsonField, text: Raw, limit: int) -> Steps[Any]:
         """Parse a list or a map, and count its elements against `limit` and against that of the request."""
         is_too_long = False
-        if len(text) > ELEMENTS_IN_ALL_MAX and (data := bytes(text)).count(b",") > ELEMENTS_IN_ALL_MAX:
+        if len(text) > ELEMENTS_IN_ALL_MAX:  # it may have too many elements even to parse it
+            data = bytes(text)
+            if data.count(b",") > ELEMENTS_IN_ALL_MAX:
+                is_too_long = yield from outline.has_more_than(limit, data)
             yield
-            is_too_long = yield from outline.has_more_than(limit, data)
         try:
             elements = () if is_too_long else (_MAP if field.is_map else _LIST).decode(text)
         except ValidationError:
@@ -165,7 +181,7 @@ class _JsonReader:
             )
         return elements
 
-    def _add(self, values: Any, field: JsonField, convert: Any, elements: Any) -> Steps[None]:
+    def _add(self, values: Any, field: JsonField, convert: Any, elements: Any, path: str) -> Steps[None]:
         to_key = field.is_map and conversion_of(fields_of(field.type)[0], means_base64=True)
         for place, text in elements.items() if to_key else enumerate(elements):
             self._step_bytes += _ELEMENT_BYTES + len(text)
@@ -178,9 +194,9 @@ class _JsonReader:
                 elif convert:
                     values.append(convert(text))
                 else:
-                    yield from self.fill(values.add(), field.type, text)
+                    yield from self._fill(values.add(), field.type, text, f"{path}[{place}]")
             except FieldError as error:
-                error.path = f"[{encode(place).decode()[:100]}]{error.path}"
+                error.path = error.path or f"{path}[{encode(place).decode()[:100]}]"
                 raise
 
 

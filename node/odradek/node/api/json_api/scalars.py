@@ -27,7 +27,7 @@ _STRING: Final = msgspec.json.Decoder(str)
 
 
 class FieldError(Exception):
-    """A fault in a request. Each list and object around it adds its part to the front of `path`."""
+    """A fault in a request. The innermost list or object around it sets `path`."""
 
     path = ""
 

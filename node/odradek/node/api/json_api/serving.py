@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -26,6 +26,9 @@ from odradek.node.node import Node
 BODY_BYTES_MAX: Final = 16 * 1024 * 1024
 """JSON may be twice as large as the largest message of its method, up to this size. A body is parsed in one go, so
 this limits the event loop's pause."""
+_SHORT_BODY_BYTES: Final = 16 * 1024
+_PARSED_AT_ONCE: Final = 4
+"""So many longer bodies are converted at a time. Their lists can take many times the memory that their calls claim."""
 _INSTEAD_OF_STREAM: Final = {
     "PublishStream": "RecordService/Publish",
     "Consume": "RecordService/ReadRecords",
@@ -42,6 +45,7 @@ class JsonApi:
         self._calls = calls
         self._openapi = b""
         self._describing = asyncio.Lock()
+        self._parsing = asyncio.Semaphore(_PARSED_AT_ONCE)
 
     async def serve(self, request: Request, until_sent: ExitStack) -> Response:
         """Run the method that the request's path names. Raises StatusError and ClientDisconnect."""
@@ -59,7 +63,8 @@ class JsonApi:
 
         async def parse(body: bytearray) -> bytes:
             means_base64 = protocol.means_base64(request)
-            return await run(to_protobuf(rpc.descriptor.input_type, body, means_base64=means_base64))
+            async with self._parsing if len(body) > _SHORT_BODY_BYTES else nullcontext():
+                return await run(to_protobuf(rpc.descriptor.input_type, body, means_base64=means_base64))
 
         async def receive() -> Any:
             bytes_max = min(BODY_BYTES_MAX, 2 * (rpc.method.bytes_max or BODY_BYTES_MAX))

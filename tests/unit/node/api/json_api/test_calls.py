@@ -8,11 +8,12 @@ from tests.support.clients.http_api import PATHS, UNARY
 from tests.support.security.secured import basic
 from tests.support.waiting import until
 
+from odradek.common.slices import Wait
 from odradek.node.api.grpc.records import record_pages
 from odradek.node.api.grpc.refusal import StatusError, status_of
 from odradek.node.api.http import connection
 from odradek.node.api.http.responses import HTTP_STATUS
-from odradek.node.api.json_api import protocol
+from odradek.node.api.json_api import protocol, serving
 from odradek.node.api.json_api.calls import ApiCalls
 from odradek.node.runtime.memory_limit import MemoryClaim
 from odradek.proto.kafka.errors import ErrorCode
@@ -104,6 +105,36 @@ async def test_a_large_page_without_memory_is_dropped_and_read_again(api, monkey
 async def test_a_publish_beyond_its_limit_of_records_is_refused(api):
     answer = await api.post("Publish", {"topic": "t", "records": [{}] * 10_001})
     assert answer.status == 400 and answer.message.startswith("records: the list has more than 10000")
+
+
+@pytest.mark.ci
+async def test_few_long_bodies_are_converted_at_a_time_and_a_short_one_passes_them(api, monkeypatch):
+    shared, begun, gate = await create(api), [], Wait()
+
+    def to_protobuf(descriptor, body, **_):
+        if body:
+            begun.append(body)
+            yield gate
+        return b""
+
+    monkeypatch.setattr(serving, "to_protobuf", to_protobuf)
+    calls = [await api.begin("ListTopics", b" " * 20_000) for _ in range(6)]
+    await until(lambda: shared.api_requests == 6 and len(begun) >= 4)
+    await api.ok("ListTopics", b"")
+    assert len(begun) == 4
+    gate.end()
+    assert {await reader.readline() for reader, _ in calls} == {b"HTTP/1.1 200 OK\r\n"}
+    for _, writer in calls:
+        writer.close()
+
+
+@pytest.mark.ci
+async def test_the_largest_record_of_a_default_topic_fits_even_if_each_byte_is_an_escape(api):
+    await api.ok("CreateTopic", {"name": "t"})
+    await api.ok("Publish", publishing(bytes(1024 * 1024 - 100)))
+    reader, writer = await api.begin("Publish", b"", 16 * 1024 * 1024 + 1)
+    assert b" 429 " in await reader.readline()
+    writer.close()
 
 
 async def test_the_lists_of_a_read_wait_for_memory(api):

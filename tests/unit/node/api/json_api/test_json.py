@@ -114,12 +114,14 @@ def test_a_list_may_reach_its_limit(monkeypatch, element, limit):
         parsed(full + ",{}]}")
 
 
-def test_the_lists_of_a_request_have_a_limit_together(monkeypatch):
+def test_the_lists_of_a_request_have_a_limit_together_that_is_checked_before_a_header_is_converted(
+    monkeypatch,
+):
     monkeypatch.setattr(from_json, "ELEMENTS_IN_ALL_MAX", 100)
     records = [{"headers": [{}] * 9}] * 10
     assert len(parsed(json.dumps({"records": records})).records) == 10
     with pytest.raises(StatusError, match=r"records\[9\].headers: .* more than 100 elements in all"):
-        parsed(json.dumps({"records": [*records, {}]}))
+        parsed(json.dumps({"records": [{"headers": [{"key": 5}] * 10}, *records[1:]]}))
 
 
 def test_a_long_value_is_checked_in_bulk():
@@ -194,11 +196,12 @@ def test_long_values_are_the_same_in_pieces(size):
     "text",
     [
         '{"records":[' + '{"key":"YQ=="},' * 500 + "{}]}",
+        '{"records":[' + '{"headers":[]},' * 5000 + "{}]}",
         '{"topic":"' + "\\n" * 50_000 + '"}',
         '{"topic":"' + "a\\n" * 2000 + '"}',
         '{"records":[' + ('{"headers":[' + "{}," * 500 + "{}]},") * 3 + "{}]}",
     ],
-    ids=range(4),
+    ids=range(5),
 )
 def test_steps_are_short(text):
     counted(from_json.to_protobuf(PublishRequest.DESCRIPTOR, text.encode()))
@@ -234,6 +237,8 @@ def test_other_ways_to_write_a_request(text, fields):
         ('{"records": [{"keyText": "a", "keyText": "b"}]}', "records[0]: keyText is given already"),
         ('{"records": [{"valueJson": NaN}]}', "invalid character (byte 27)"),
         (b'{"records": [{"\xff": 1}]}', "UTF-8"),
+        ('{"records": [{}, {"headers": [{}, {"key": 5}]}]}', "records[1].headers[1].key: expected a string"),
+        ('{"transaction": {"sequences": [{"x": 1}]}}', "transaction.sequences[0]: unknown field 'x'"),
         ('{"records": {}}', "records: expected a list"),
         ('{"records": [null]}', "records[0]: expected an object"),
         ('{"topic": 5}', "topic: expected a string"),
