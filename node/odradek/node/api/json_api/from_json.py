@@ -8,7 +8,6 @@ event loop, which is why `serving` limits the body.
 from __future__ import annotations
 
 import re
-from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 from collections import deque
 from collections.abc import Callable
 from functools import cache
@@ -19,6 +18,7 @@ from msgspec import DecodeError, Raw, ValidationError
 from msgspec.json import Decoder, encode
 
 from odradek.common.slices import Steps
+from odradek.common.text_files import MARK
 from odradek.node.api.grpc.arguments import RECORDS_MAX
 from odradek.node.api.grpc.paging import PAGE_SIZE_MAX
 from odradek.node.api.grpc.refusal import invalid
@@ -55,10 +55,10 @@ def to_protobuf(
 
     `elements_max` limits each list and map that has no limit of its own. Unless the client `means_base64`, a key or
     value in base64 must look like no word."""
-    if body.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+    if body.startswith((b"\xff\xfe", b"\xfe\xff")):
         raise invalid("the request is in UTF-16: send it in UTF-8")
-    if body.startswith(BOM_UTF8):
-        body = body[len(BOM_UTF8) :]
+    if body.startswith(MARK.encode()):
+        body = body[len(MARK.encode()) :]
     message = GetMessageClass(descriptor)()
     try:
         if body and not body.isspace():

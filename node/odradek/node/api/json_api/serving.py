@@ -23,9 +23,9 @@ from odradek.node.api.json_api.protocol import HttpRefusalError
 from odradek.node.api.json_api.to_json import fragments
 from odradek.node.node import Node
 
-BODY_BYTES_MAX: Final = 16 * 1024 * 1024
+BODY_BYTES_MAX: Final = 22 * 1024 * 1024
 """JSON may be twice as large as the largest message of its method, up to this size. A body is parsed in one go, so
-this limits the event loop's pause."""
+this limits the event loop's pause. The largest Publish of gRPC just fits in base64."""
 _SHORT_BODY_BYTES: Final = 16 * 1024
 _PARSED_AT_ONCE: Final = 4
 """So many longer bodies are converted at a time. Their lists can take many times the memory that their calls claim."""

@@ -132,7 +132,7 @@ async def test_few_long_bodies_are_converted_at_a_time_and_a_short_one_passes_th
 async def test_the_largest_record_of_a_default_topic_fits_even_if_each_byte_is_an_escape(api):
     await api.ok("CreateTopic", {"name": "t"})
     await api.ok("Publish", publishing(bytes(1024 * 1024 - 100)))
-    reader, writer = await api.begin("Publish", b"", 16 * 1024 * 1024 + 1)
+    reader, writer = await api.begin("Publish", b"", 22 * 1024 * 1024 + 1)
     assert b" 429 " in await reader.readline()
     writer.close()
 
