@@ -38,7 +38,7 @@ from odradek.client.producer.sender import Sender
 from odradek.client.producer.transactions import ProducerTransactions
 from odradek.client.queue_options import CheckedOptions, QueueOptions, checked_options
 from odradek.client.records import HeadersLike, K, RecordMetadata, V, check_int, check_settings
-from odradek.client.runtime.event_loop import check_loop, check_process, let_others_run
+from odradek.client.runtime.event_loop import TURN_MS, check_loop, check_process, let_others_run
 from odradek.client.runtime.timeouts import TimeLimit
 from odradek.client.security import Security
 from odradek.common.clock import monotonic_ns
@@ -362,6 +362,7 @@ class Producer(Generic[V, K]):
             sender.wake()
             await asyncio.sleep(0)
         elif now_ms >= self._turn_ends_ms:
+            self._turn_ends_ms = now_ms + TURN_MS  # the tasks that run meanwhile need not yield too
             self._turn_ends_ms = await let_others_run()
 
     def _stop_lingering(self) -> None:
