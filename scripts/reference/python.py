@@ -38,6 +38,7 @@ _OF_ADMIN = (
     "aws_descriptions",
     "definitions",
     "descriptions",
+    "topic_descriptions",
     "lag",
     "policies",
     "queue_descriptions",

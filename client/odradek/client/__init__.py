@@ -152,11 +152,11 @@ _NAMES = {
     "consumer.queue_consumer": "JoinedQueue QueueConsumer QueueConsumerSettings",
     "definitions": "DefinitionItem DefinitionsReport",
     "descriptions": (
-        "AccessKey Acl Cluster ClusterNode Config ConfigChange ConfigResource CoordinatorShard"
+        "AccessKey Acl Cluster ClusterNode CoordinatorShard"
         " DelegationToken Feature FeatureUpgrade Group GroupMember GroupOffset GroupRebalance GroupTask"
-        " Listener LogDir LogDirPartition NodeCondition NodeDisconnection NodeStatus Partition"
+        " Listener LogDir LogDirPartition NodeCondition NodeDisconnection NodeStatus"
         " PartitionOutcome Quorum QuorumProbe QuorumVoter Quota QuotaEntity Reassignment RebalanceMove"
-        " Subtopology Topic Transaction UnreachablePeer User"
+        " Subtopology Transaction UnreachablePeer User"
     ),
     "lag": "GroupLag Lag PartitionLag TopicLag",
     "policies": "AmqpPolicy",
@@ -170,6 +170,7 @@ _NAMES = {
     "security": "Security",
     "serializers": "json_as json_deserializer json_serializer",
     "tiers": "PartitionTiers UnreadableRange",
+    "topic_descriptions": "Config ConfigChange ConfigResource Partition Topic",
     "tracing": "process_span",
 }
 _MODULES = {name: module for module, names in _NAMES.items() for name in names.split()}

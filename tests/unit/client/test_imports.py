@@ -23,11 +23,17 @@ NEVER = (
     "tqdm",
     "yaml",
     "odradek.client.backup",
+    "odradek.client.descriptions",
+    "odradek.client.lag",
     "odradek.client.patterns",
+    "odradek.client.queue_descriptions",
     "odradek.node.config",
     "odradek.proto.kafka.messages",
     "odradek.proto.schemas.worker",
     "odradek.v1.backup_service_pb2",
+    "odradek.v1.group_service_pb2",
+    "odradek.v1.queue_service_pb2",
+    "odradek.v1.security_service_pb2",
 )
 _COMMAND = "from odradek.node.cli import main; assert main({} + ['-s', address]) == 0"
 _SCRIPT = """

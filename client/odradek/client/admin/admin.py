@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from types import TracebackType
+from typing import TYPE_CHECKING
 
 from odradek.client.admin.access_keys import AccessKeyCalls
 from odradek.client.admin.messages import (
@@ -23,74 +24,78 @@ from odradek.client.admin.messages import (
 )
 from odradek.client.admin.offset_lookup import ask_leaders
 from odradek.client.admin.queue_rules import check_rules
-from odradek.client.aws_descriptions import SnsTopic, sns_topics_of
 from odradek.client.connection.admin_calls import AdminTransport
 from odradek.client.connection.cluster import DEFAULT_CLIENT_ID, DEFAULT_TIMEOUT_MS, ClusterConnection
 from odradek.client.definitions import DefinitionsCalls
-from odradek.client.descriptions import (
-    Acl,
-    Cluster,
+from odradek.client.errors import from_proto
+from odradek.client.records import Position, TopicPartition, check_int, isolation_of
+from odradek.client.runtime.lazy import LazyModule
+from odradek.client.security import Security
+from odradek.client.topic_descriptions import (
     Config,
     ConfigChange,
     ConfigResource,
-    DelegationToken,
-    Feature,
-    FeatureUpgrade,
-    Group,
-    GroupOffset,
-    LogDir,
-    NodeDisconnection,
-    NodeStatus,
     Partition,
-    PartitionOutcome,
-    Quorum,
-    QuorumProbe,
-    Quota,
-    QuotaEntity,
-    Reassignment,
     Topic,
-    Transaction,
-    User,
-    cluster_of,
     config_of,
-    group_of,
-    group_offset_of,
-    log_dir_of,
-    outcome_of,
-    probe_of,
-    quorum_of,
-    status_of,
     topic_of,
-    transaction_of,
     value_of,
 )
-from odradek.client.errors import from_proto
-from odradek.client.lag import GroupLag, group_lag_of
-from odradek.client.policies import AmqpPolicy, policy_message, policy_of
-from odradek.client.queue_descriptions import (
-    AmqpExchange,
-    BoundQueue,
-    CreatedQueue,
-    PeekedMessage,
-    Queue,
-    RedriveOutcome,
-    added_count,
-    exchanges_of,
-    peeked_of,
-    queue_of,
-)
-from odradek.client.records import Position, TopicPartition, check_int, isolation_of
-from odradek.client.security import Security
-from odradek.client.tiers import PartitionTiers, tiers_of
 from odradek.v1 import cluster_service_pb2 as cluster_pb
 from odradek.v1 import config_service_pb2 as config_pb
-from odradek.v1 import group_service_pb2 as group_pb
-from odradek.v1 import queue_service_pb2 as queue_pb
 from odradek.v1 import record_pb2
-from odradek.v1 import security_service_pb2 as security_pb
 from odradek.v1 import topic_service_pb2 as topic_pb
-from odradek.v1 import transaction_service_pb2 as transaction_pb
 from odradek.v1.error_pb2 import Error
+
+if TYPE_CHECKING:
+    from odradek.client import aws_descriptions, descriptions, lag, policies, queue_descriptions, tiers
+    from odradek.client.aws_descriptions import SnsTopic
+    from odradek.client.descriptions import (
+        Acl,
+        Cluster,
+        DelegationToken,
+        Feature,
+        FeatureUpgrade,
+        Group,
+        GroupOffset,
+        LogDir,
+        NodeDisconnection,
+        NodeStatus,
+        PartitionOutcome,
+        Quorum,
+        QuorumProbe,
+        Quota,
+        QuotaEntity,
+        Reassignment,
+        Transaction,
+        User,
+    )
+    from odradek.client.lag import GroupLag
+    from odradek.client.policies import AmqpPolicy
+    from odradek.client.queue_descriptions import (
+        AmqpExchange,
+        BoundQueue,
+        CreatedQueue,
+        PeekedMessage,
+        Queue,
+        RedriveOutcome,
+    )
+    from odradek.client.tiers import PartitionTiers
+    from odradek.v1 import group_service_pb2 as group_pb
+    from odradek.v1 import queue_service_pb2 as queue_pb
+    from odradek.v1 import security_service_pb2 as security_pb
+    from odradek.v1 import transaction_service_pb2 as transaction_pb
+else:
+    aws_descriptions = LazyModule("odradek.client.aws_descriptions")
+    descriptions = LazyModule("odradek.client.descriptions")
+    lag = LazyModule("odradek.client.lag")
+    policies = LazyModule("odradek.client.policies")
+    queue_descriptions = LazyModule("odradek.client.queue_descriptions")
+    tiers = LazyModule("odradek.client.tiers")
+    group_pb = LazyModule("odradek.v1.group_service_pb2")
+    queue_pb = LazyModule("odradek.v1.queue_service_pb2")
+    security_pb = LazyModule("odradek.v1.security_service_pb2")
+    transaction_pb = LazyModule("odradek.v1.transaction_service_pb2")
 
 
 class Admin(DefinitionsCalls, AccessKeyCalls):
@@ -190,7 +195,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         all topics."""
         async for page in self._pages(topic_pb.ListPartitionsRequest(topic=topic, only_tiered=True)):
             for message in page.partitions:
-                yield tiers_of(message)
+                yield tiers.tiers_of(message)
 
     async def create_partitions(
         self,
@@ -264,14 +269,14 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         failed: list[Error] = []
         async for page in self._pages(request):
             for message in page.groups:
-                yield group_of(message)
+                yield descriptions.group_of(message)
             failed += page.errors
         if failed:
             raise from_proto(failed[0])
 
     async def get_group(self, group_id: str) -> Group:
         """Describe a group of any type, including its members and its last rebalances."""
-        return group_of((await self._call(group_pb.GetGroupRequest(group_id=group_id))).group)
+        return descriptions.group_of((await self._call(group_pb.GetGroupRequest(group_id=group_id))).group)
 
     async def delete_group(self, group_id: str) -> None:
         """Delete a group that has no members, and its offsets. A queue is refused: use `delete_queue`."""
@@ -286,7 +291,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         request = group_pb.ListGroupOffsetsRequest(group_id=group_id, include_lag_ms=include_lag_ms)
         async for page in self._pages(request):
             for message in page.offsets:
-                yield group_offset_of(message)
+                yield descriptions.group_offset_of(message)
 
     async def list_group_lags(
         self, *group_ids: str, topic: str = "", include_partitions: bool = False, include_ages: bool = False
@@ -302,7 +307,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
             if page.errors:
                 raise from_proto(page.errors[0])
             for message in page.groups:
-                yield group_lag_of(message)
+                yield lag.group_lag_of(message)
 
     async def set_group_offsets(
         self, group_id: str, positions: Mapping[TopicPartition, Position | int]
@@ -410,7 +415,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
             max_bytes=max_bytes,
         )
         done = await self._call(request)
-        return value_of(CreatedQueue, done, added=added_count(done))
+        return value_of(queue_descriptions.CreatedQueue, done, added=queue_descriptions.added_count(done))
 
     async def bind_queue(
         self,
@@ -439,7 +444,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
             validate_only=validate_only,
         )
         done = await self._call(request)
-        return value_of(BoundQueue, done, added=added_count(done))
+        return value_of(queue_descriptions.BoundQueue, done, added=queue_descriptions.added_count(done))
 
     async def list_queues(self) -> AsyncIterator[str]:
         """Yield the queue names in order. If the list is incomplete, an error is raised after the last name."""
@@ -455,28 +460,30 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         """Return a queue with its settings, workers and numbers of messages.
 
         The numbers are incomplete if one of its `partitions` has an `error`, as for a topic that you may not see."""
-        return queue_of((await self._call(queue_pb.DescribeQueueRequest(queue=name))).queue)
+        return queue_descriptions.queue_of(
+            (await self._call(queue_pb.DescribeQueueRequest(queue=name))).queue
+        )
 
     async def list_exchanges(self) -> list[AmqpExchange]:
         """Return all exchanges, which route the messages of RabbitMQ (AMQP) clients to queues. See `AmqpExchange`."""
         pages = self._pages(queue_pb.ListExchangesRequest())
-        return exchanges_of([one async for page in pages for one in page.exchanges])
+        return queue_descriptions.exchanges_of([one async for page in pages for one in page.exchanges])
 
     async def list_sns_topics(self) -> list[SnsTopic]:
         """Return the topics of SNS that you have permission to see, with their subscriptions. See `SnsTopic`."""
         pages = self._pages(queue_pb.ListSnsTopicsRequest())
-        return sns_topics_of([one async for page in pages for one in page.topics])
+        return aws_descriptions.sns_topics_of([one async for page in pages for one in page.topics])
 
     async def list_policies(self, virtual_host: str = "") -> AsyncIterator[AmqpPolicy]:
         """Yield the policies of one AMQP virtual host, or of all that you have permission to see. See `AmqpPolicy`."""
         async for page in self._pages(queue_pb.ListPoliciesRequest(virtual_host=virtual_host)):
             for message in page.policies:
-                yield policy_of(message)
+                yield policies.policy_of(message)
 
     async def set_policy(self, policy: AmqpPolicy, *, replace: bool = False) -> list[str]:
         """Create a policy, which acts at once. Returns a note for each part of it that has no effect. A different
         policy of the same name is replaced only with `replace`."""
-        request = queue_pb.SetPolicyRequest(policy=policy_message(policy), replace=replace)
+        request = queue_pb.SetPolicyRequest(policy=policies.policy_message(policy), replace=replace)
         return list((await self._call(request)).notes)
 
     async def delete_policy(self, name: str, *, virtual_host: str = "/") -> None:
@@ -490,7 +497,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         request = queue_pb.PeekQueueRequest(
             queue=name, state=f"MESSAGE_STATE_{state.upper()}", limit=check_int("limit", limit, 1, 1000)
         )
-        return [peeked_of(one) for one in (await self._call(request)).messages]
+        return [queue_descriptions.peeked_of(one) for one in (await self._call(request)).messages]
 
     async def purge_queue(self, name: str, *, dead: bool = False) -> int:
         """Drop a queue's waiting messages, including delayed messages and retries, and return their number. With
@@ -509,7 +516,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         """
         most = 0 if limit is None else check_int("limit", limit, 1)
         request = queue_pb.RedriveQueueRequest(queue=name, limit=most, copy=copy)
-        return value_of(RedriveOutcome, await self._call_once(request))
+        return value_of(queue_descriptions.RedriveOutcome, await self._call_once(request))
 
     async def cancel_message(self, queue: str, message_id: str) -> None:
         """Remove one waiting or delayed message from this queue. Other readers of the topic still get the message.
@@ -552,7 +559,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         failed: list[Error] = []
         async for page in self._pages(request):
             for message in page.transactions:
-                yield transaction_of(message)
+                yield descriptions.transaction_of(message)
             failed += page.errors
         if failed:
             raise from_proto(failed[0])
@@ -560,7 +567,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
     async def get_transaction(self, transactional_id: str) -> Transaction:
         """Return the latest transaction of a transactional id, including its partitions."""
         request = transaction_pb.GetTransactionRequest(transactional_id=transactional_id)
-        return transaction_of((await self._call(request)).transaction)
+        return descriptions.transaction_of((await self._call(request)).transaction)
 
     async def terminate_transaction(self, transactional_id: str, *, start_time_ms: int | None = None) -> None:
         """Abort a producer's open transaction. The producer then gets FencedError. Pass the `start_time_ms` of a
@@ -575,22 +582,24 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
     async def get_cluster(self, address: str | None = None) -> Cluster:
         """Return a summary of the cluster. Pass `address` (host:port) to choose which of its nodes to ask."""
         request = cluster_pb.GetClusterRequest()
-        return cluster_of(await (self._call(request) if address is None else self._call_at(address, request)))
+        return descriptions.cluster_of(
+            await (self._call(request) if address is None else self._call_at(address, request))
+        )
 
     async def get_quorum(self) -> Quorum:
         """Describe the metadata quorum: the controllers (voters) that replicate the cluster's metadata."""
-        return quorum_of(await self._call(cluster_pb.GetQuorumRequest()))
+        return descriptions.quorum_of(await self._call(cluster_pb.GetQuorumRequest()))
 
     async def probe_quorum(self) -> QuorumProbe:
         """Like `get_quorum`, but also check that each voter is running and has an up-to-date copy of the groups and
         transactions. Without an active controller, `quorum.leader_id` is -1."""
-        return probe_of(await self._call(cluster_pb.GetQuorumRequest(ask_voters=True)))
+        return descriptions.probe_of(await self._call(cluster_pb.GetQuorumRequest(ask_voters=True)))
 
     async def list_reassignments(self) -> AsyncIterator[Reassignment]:
         """Yield the partitions that are currently being moved to other nodes."""
         async for page in self._pages(cluster_pb.ListReassignmentsRequest()):
             for message in page.reassignments:
-                yield value_of(Reassignment, message)
+                yield value_of(descriptions.Reassignment, message)
 
     async def alter_reassignments(
         self, changes: Mapping[TopicPartition, Sequence[int] | None], *, keep_replication_factor: bool = False
@@ -605,7 +614,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
             ],
             keep_replication_factor=keep_replication_factor,
         )
-        return [outcome_of(one) for one in (await self._call(request)).outcomes]
+        return [descriptions.outcome_of(one) for one in (await self._call(request)).outcomes]
 
     async def elect_leaders(
         self, partitions: Iterable[TopicPartition] = (), *, unclean: bool = False
@@ -616,14 +625,14 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         this replica lacks are lost."""
         kind = cluster_pb.ELECTION_TYPE_UNCLEAN if unclean else cluster_pb.ELECTION_TYPE_PREFERRED
         request = cluster_pb.ElectLeadersRequest(type=kind, partitions=partition_messages(partitions))
-        return [outcome_of(one) for one in (await self._call(request)).outcomes]
+        return [descriptions.outcome_of(one) for one in (await self._call(request)).outcomes]
 
     async def list_log_dirs(self, node_id: int, *, omit_partitions: bool = False) -> AsyncIterator[LogDir]:
         """Yield a node's data directories with their disk space. `omit_partitions` leaves out the replicas' sizes."""
         request = cluster_pb.ListLogDirsRequest(node_id=node_id, omit_partitions=omit_partitions)
         answer = await self._call(request)
         for message in answer.log_dirs:
-            yield log_dir_of(message)
+            yield descriptions.log_dir_of(message)
 
     async def unregister_node(self, node_id: int) -> None:
         """Remove a permanently stopped broker from the cluster. First move its partitions to other brokers."""
@@ -631,7 +640,9 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
 
     async def list_nodes(self) -> list[NodeStatus]:
         """Contact every broker and controller, and return each node's roles, version and reachability."""
-        return [status_of(one) for one in (await self._call(cluster_pb.ListNodesRequest())).nodes]
+        return [
+            descriptions.status_of(one) for one in (await self._call(cluster_pb.ListNodesRequest())).nodes
+        ]
 
     async def discover_nodes(self) -> None:
         """Learn the addresses of all live nodes, so that later calls work even if the `bootstrap` nodes are down."""
@@ -660,7 +671,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
     async def list_features(self) -> list[Feature]:
         """Return the cluster's feature levels: version numbers that say which protocols and formats nodes may use."""
         response = await self._call(cluster_pb.ListFeaturesRequest())
-        return [value_of(Feature, one) for one in response.features]
+        return [value_of(descriptions.Feature, one) for one in response.features]
 
     async def upgrade_features(
         self, levels: Mapping[str, int] | None = None, *, validate_only: bool = False
@@ -672,7 +683,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         the new levels. Afterwards you cannot downgrade to a release that lacks these levels."""
         request = cluster_pb.UpgradeFeaturesRequest(levels=levels, validate_only=validate_only)
         response = await self._call(request)
-        return [value_of(FeatureUpgrade, one) for one in response.upgrades]
+        return [value_of(descriptions.FeatureUpgrade, one) for one in response.upgrades]
 
     # -- offsets
 
@@ -707,7 +718,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         """Yield the users whose passwords the cluster stores for SCRAM, a method of password authentication."""
         async for page in self._pages(security_pb.ListUsersRequest()):
             for message in page.users:
-                yield value_of(User, message)
+                yield value_of(descriptions.User, message)
 
     async def set_user(self, name: str, password: str) -> None:
         """Create a user who authenticates with a password (SCRAM), or change the user's password."""
@@ -721,7 +732,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         """Close a user's connections on all nodes, and return what each node did. A node with a `problem` may still
         have some. Clients whose credentials are still valid connect again, so first change the password."""
         response = await self._call_once(security_pb.DisconnectUserRequest(name=name))
-        return [value_of(NodeDisconnection, node) for node in response.nodes]
+        return [value_of(descriptions.NodeDisconnection, node) for node in response.nodes]
 
     async def create_token(
         self, *, owner: str = "", renewers: Iterable[str] = (), max_lifetime_ms: int = 0
@@ -735,13 +746,13 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
             owner=owner, renewers=renewers, max_lifetime_ms=max_lifetime_ms
         )
         response = await self._call_once(request)
-        return value_of(DelegationToken, response.token), response.password
+        return value_of(descriptions.DelegationToken, response.token), response.password
 
     async def list_tokens(self) -> AsyncIterator[DelegationToken]:
         """Yield the delegation tokens (temporary credentials) that you have permission to see."""
         async for page in self._pages(security_pb.ListTokensRequest()):
             for message in page.tokens:
-                yield value_of(DelegationToken, message)
+                yield value_of(descriptions.DelegationToken, message)
 
     async def renew_token(self, token_id: str, period_ms: int = 0) -> int:
         """Extend the validity of a temporary credential, by default as far as allowed. Returns the new expiry time."""
@@ -772,7 +783,7 @@ class Admin(DefinitionsCalls, AccessKeyCalls):
         async for page in self._pages(security_pb.ListQuotasRequest()):
             for message in page.quotas:
                 names = {field.name: name for field, name in message.entity.ListFields()}
-                yield Quota(QuotaEntity(**names), dict(message.values))
+                yield descriptions.Quota(descriptions.QuotaEntity(**names), dict(message.values))
 
     async def update_quotas(self, entity: QuotaEntity, values: Mapping[str, float | None]) -> None:
         """Set the quotas of a user, client or address, such as `{"producer_byte_rate": 1e6}`. None deletes a quota."""

@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING
 
-from odradek.client.descriptions import Acl, ConfigResource, enum_text, value_of
 from odradek.client.records import TopicPartition
+from odradek.client.runtime.lazy import LazyModule
+from odradek.client.topic_descriptions import ConfigResource, enum_text, value_of
 from odradek.v1 import config_service_pb2 as config_pb
 from odradek.v1 import record_pb2
-from odradek.v1 import security_service_pb2 as security_pb
 from odradek.v1 import topic_service_pb2 as topic_pb
+
+if TYPE_CHECKING:
+    from odradek.client import descriptions
+    from odradek.client.descriptions import Acl
+    from odradek.v1 import security_service_pb2 as security_pb
+else:
+    descriptions = LazyModule("odradek.client.descriptions")
+    security_pb = LazyModule("odradek.v1.security_service_pb2")
 
 
 def config_texts(configs: Mapping[str, str | int] | None) -> dict[str, str]:
@@ -30,7 +39,9 @@ def resource_message(resource: ConfigResource) -> config_pb.ConfigResource:
 
 def acl_of(message: security_pb.Acl) -> Acl:
     return value_of(
-        Acl, message, **{name: enum_text(message, name) for name in ("operation", "resource_type")}
+        descriptions.Acl,
+        message,
+        **{name: enum_text(message, name) for name in ("operation", "resource_type")},
     )
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from odradek.client.admin import Admin
-from odradek.client.descriptions import ConfigResource
+from odradek.client.topic_descriptions import ConfigResource
 
 #: For each setting, the setting of the nodes that is its default, if there is one.
 NODE_NAMES: Final[Mapping[str, str | None]] = {

@@ -18,9 +18,9 @@ from odradek.client.cli.arguments.retention import NODE_NAMES, is_on, limit
 from odradek.client.cli.output.confirming import insist
 from odradek.client.cli.output.printing import complain
 from odradek.client.cli.output.rendering import Table
-from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.client.errors import OdradekError
 from odradek.client.records import Position, TopicPartition
+from odradek.client.topic_descriptions import ConfigChange, ConfigResource
 from odradek.proto.queue_configs import DEAD_LETTER_DEFAULTS, keeps_dead_letters
 
 Settings = Mapping[str, str]

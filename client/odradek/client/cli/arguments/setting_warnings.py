@@ -10,9 +10,9 @@ from typing import Final
 from odradek.client.admin import Admin
 from odradek.client.cli.arguments.setting_losses import confirm_losses
 from odradek.client.cli.output.printing import complain
-from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.client.errors import OdradekError
 from odradek.client.text.quantities import format_duration_ms
+from odradek.client.topic_descriptions import ConfigChange, ConfigResource
 from odradek.common.setting_rules import warning_of_no_effect
 
 _LOCAL_RETENTION: Final = ("local.retention.bytes", "local.retention.ms")

@@ -16,7 +16,7 @@ from odradek.client.cli.parsing import CommandParser, Verbs, argument, completes
 
 if TYPE_CHECKING:
     from odradek.client.admin import Admin
-    from odradek.client.descriptions import Config, ConfigResource
+    from odradek.client.topic_descriptions import Config, ConfigResource
 
 _EXAMPLES = """\
   odradek config list topic:orders
@@ -101,7 +101,7 @@ def parse_resource(text: str) -> tuple[str, str]:
 
 
 def _of(options: argparse.Namespace) -> ConfigResource:
-    from odradek.client.descriptions import ConfigResource
+    from odradek.client.topic_descriptions import ConfigResource
 
     return ConfigResource(*options.resource)
 
@@ -149,7 +149,7 @@ async def _get(options: argparse.Namespace) -> int:
 
 async def _set(options: argparse.Namespace) -> int:
     from odradek.client.cli.arguments.setting_warnings import update_settings, warn_of_ignored
-    from odradek.client.descriptions import ConfigChange
+    from odradek.client.topic_descriptions import ConfigChange
 
     settings = parse_settings(options.settings)
     changes = [ConfigChange(name, value) for name, value in settings.items()]
@@ -165,8 +165,8 @@ async def _set(options: argparse.Namespace) -> int:
 
 async def _warn_of_unknown(admin: Admin, names: list[str]) -> None:
     """Warn of names that are no broker settings. As in Kafka, the cluster stores them: a tool may read them."""
-    from odradek.client.descriptions import ConfigResource
     from odradek.client.errors import OdradekError
+    from odradek.client.topic_descriptions import ConfigResource
 
     with suppress(OdradekError):  # a user may be allowed to change settings, but not to read them
         node_id = (await admin.get_cluster()).answered_by
@@ -181,7 +181,7 @@ async def _warn_of_unknown(admin: Admin, names: list[str]) -> None:
 
 async def _delete(options: argparse.Namespace) -> int:
     from odradek.client.cli.arguments.setting_warnings import update_settings
-    from odradek.client.descriptions import ConfigChange
+    from odradek.client.topic_descriptions import ConfigChange
 
     changes = [ConfigChange(name, operation="delete") for name in options.names]
     async with open_admin(options) as admin:
@@ -197,8 +197,8 @@ async def _delete(options: argparse.Namespace) -> int:
 
 async def _unknown(admin: Admin, options: argparse.Namespace) -> set[str]:
     """Return the names that are no settings of the resource. A node deletes them without an error."""
-    from odradek.client.descriptions import ConfigResource
     from odradek.client.errors import OdradekError
+    from odradek.client.topic_descriptions import ConfigResource
 
     resources = [_of(options)]
     with suppress(OdradekError):  # a user may be allowed to change settings, but not to read them

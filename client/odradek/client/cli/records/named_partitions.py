@@ -9,9 +9,9 @@ from odradek.client.cli import exits
 from odradek.client.cli.arguments.resolving import partitions_of
 from odradek.client.cli.connecting.target import open_admin
 from odradek.client.cli.output.printing import complain
-from odradek.client.descriptions import ConfigResource, Topic
 from odradek.client.errors import AccessDeniedError, InvalidRequestError, TopicExistsError, UnknownTopicError
 from odradek.client.text.wording import counted
+from odradek.client.topic_descriptions import ConfigResource, Topic
 
 
 async def check_topic(options: argparse.Namespace, topic: str, partition: int | None) -> Topic | None:

@@ -41,9 +41,9 @@ from odradek.client.cli.tasks.voters import (
     voters_of,
 )
 from odradek.client.connection.cluster import log as connection_log
-from odradek.client.descriptions import ConfigChange, ConfigResource
 from odradek.client.errors import InvalidRequestError, OdradekError
 from odradek.client.text.wording import few
+from odradek.client.topic_descriptions import ConfigChange, ConfigResource
 from odradek.common.addresses import format_address
 
 _POLL_S = 0.5

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from odradek.client.admin import Admin
-from odradek.client.descriptions import ConfigChange, ConfigResource
+from odradek.client.topic_descriptions import ConfigChange, ConfigResource
 from odradek.common.task_throttle import THROTTLE, StoredThrottle, stored_throttle
 
 DEFAULT_RATE: Final = 50 * 2**20

@@ -109,7 +109,7 @@ def _new_password(name: str) -> str:
 
 async def _super_users(admin: Admin) -> set[str]:
     """Return the super users that can log in with SCRAM; without an authorizer, all who can. Raises OdradekError."""
-    from odradek.client.descriptions import ConfigResource
+    from odradek.client.topic_descriptions import ConfigResource
     from odradek.proto.kafka.config_types import trim
 
     node = ConfigResource.node((await admin.get_cluster()).answered_by)

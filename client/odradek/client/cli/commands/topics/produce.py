@@ -37,8 +37,8 @@ if TYPE_CHECKING:
     from odradek.client.cli.records.encoding import RecordEncoder
     from odradek.client.cli.records.history import HistoryChecker
     from odradek.client.cli.records.input_reader import InputBatch, Splitter
-    from odradek.client.descriptions import Topic
     from odradek.client.queue_options import QueueOptions
+    from odradek.client.topic_descriptions import Topic
 
 COMPRESSIONS = ("none", "gzip", "snappy", "lz4", "zstd")
 _STDIN = re.compile(r"-|/dev/stdin|/dev/fd/\d+")

@@ -214,7 +214,7 @@ async def _list(options: argparse.Namespace) -> int:
 
 async def _create(options: argparse.Namespace) -> int:
     from odradek.client.cli.arguments.setting_warnings import warn_of_ignored
-    from odradek.client.descriptions import ConfigResource
+    from odradek.client.topic_descriptions import ConfigResource
 
     names = _names(options)
     configs = parse_settings(options.config)
@@ -320,8 +320,8 @@ def _add_tiers(topic: dict[str, Any], tiers: list[PartitionTiers]) -> None:
 
 async def _hides_settings(admin: Admin, name: str) -> bool:
     """Return whether the user may not read a topic's settings, which `get_topic` then leaves out silently."""
-    from odradek.client.descriptions import ConfigResource
     from odradek.client.errors import AccessDeniedError, OdradekError
+    from odradek.client.topic_descriptions import ConfigResource
 
     try:
         async for _ in admin.list_configs(ConfigResource.topic(name), ["retention.ms"]):
@@ -374,7 +374,7 @@ async def _description(admin: Admin, name: str, *, with_offsets: bool) -> dict[s
 
 async def _alter_config(options: argparse.Namespace) -> int:
     from odradek.client.cli.arguments.setting_warnings import update_settings, warn_of_ignored
-    from odradek.client.descriptions import ConfigChange, ConfigResource
+    from odradek.client.topic_descriptions import ConfigChange, ConfigResource
 
     names = _names(options)
     changes = [ConfigChange(name, operation="delete") for name in options.delete]
