@@ -5,7 +5,7 @@ They are apart from the others because most commands need only these."""
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from odradek.client.errors import OdradekError
 
@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     from odradek.v1 import topic_service_pb2 as topic_pb
 
 ValueT = TypeVar("ValueT")
+
+_PLAIN: Final = (str, int, bytes, float, tuple, dict, type(None), OdradekError)
 
 
 class Topic(NamedTuple):
@@ -126,13 +128,9 @@ class ConfigChange(NamedTuple):
 
 def value_of(cls: Callable[..., ValueT], message: Message, **given: Any) -> ValueT:
     """Build `cls` from the same-named fields of `message`; `given` overrides fields. Lists become tuples."""
-    values = {}
     names: tuple[str, ...] = cls._fields  # type: ignore[attr-defined]
-    for name in names:
-        value = given[name] if name in given else getattr(message, name)
-        is_plain = isinstance(value, str | bytes | int | float | tuple | dict | OdradekError)
-        values[name] = value if value is None or is_plain else tuple(value)
-    return cls(**values)
+    values = [given[name] if name in given else getattr(message, name) for name in names]
+    return cls(*[value if isinstance(value, _PLAIN) else tuple(value) for value in values])
 
 
 def enum_text(message: Message, name: str) -> str:
