@@ -14,6 +14,9 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+# Exit handlers run in reverse order. The one that closes the clients must be older than those of the program.
+from odradek.client.sync import background  # noqa: F401
+
 if TYPE_CHECKING:
     from odradek.client.sync.admin import Admin
     from odradek.client.sync.consumer import Consumer

@@ -63,6 +63,19 @@ def test_records_arrive_without_close_and_after_a_fork(broker, program):
 
 
 @pytest.mark.ci
+def test_an_exit_handler_may_send_although_it_is_older_than_the_first_client(broker):
+    program = """if True:
+        import atexit, sys
+        from odradek.client import sync
+        atexit.register(lambda: producer.send("t", b"last"))
+        producer = sync.Producer(sys.argv[1])
+        producer.send("t", b"first")
+    """
+    subprocess.run([sys.executable, "-c", program, broker.grpc_servers], timeout=60, check=True)
+    assert len(broker.records("t")) == 2
+
+
+@pytest.mark.ci
 def test_a_child_of_a_connected_process_is_told_what_to_do_and_the_parent_continues(broker):
     assert "close all clients before the fork" in run(
         broker, "send(); producer.flush(); send(); in_child(send)"
