@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections import defaultdict
 from contextlib import ExitStack, nullcontext
 from http import HTTPStatus
 from typing import Any, Final
@@ -27,8 +28,9 @@ BODY_BYTES_MAX: Final = 22 * 1024 * 1024
 """JSON may be twice as large as the largest message of its method, up to this size. A body is parsed in one go, so
 this limits the event loop's pause. The largest Publish of gRPC just fits in base64."""
 _SHORT_BODY_BYTES: Final = 16 * 1024
-_PARSED_AT_ONCE: Final = 4
-"""So many longer bodies are converted at a time. Their lists can take many times the memory that their calls claim."""
+_PARSED_AT_ONCE: Final = 2
+"""So many longer bodies of similar size are converted at a time. Their lists can take many times the memory that their
+calls claim. As in `MemoryLimit`, each power of four has its own queue, so large bodies do not block smaller ones."""
 _INSTEAD_OF_STREAM: Final = {
     "PublishStream": "RecordService/Publish",
     "Consume": "RecordService/ReadRecords",
@@ -45,7 +47,7 @@ class JsonApi:
         self._calls = calls
         self._openapi = b""
         self._describing = asyncio.Lock()
-        self._parsing = asyncio.Semaphore(_PARSED_AT_ONCE)
+        self._parsing = defaultdict[int, asyncio.Semaphore](lambda: asyncio.Semaphore(_PARSED_AT_ONCE))
 
     async def serve(self, request: Request, until_sent: ExitStack) -> Response:
         """Run the method that the request's path names. Raises StatusError and ClientDisconnect."""
@@ -63,7 +65,8 @@ class JsonApi:
 
         async def parse(body: bytearray) -> bytes:
             means_base64 = protocol.means_base64(request)
-            async with self._parsing if len(body) > _SHORT_BODY_BYTES else nullcontext():
+            size_class = len(body).bit_length() // 2
+            async with self._parsing[size_class] if len(body) > _SHORT_BODY_BYTES else nullcontext():
                 return await run(to_protobuf(rpc.descriptor.input_type, body, means_base64=means_base64))
 
         async def receive() -> Any:

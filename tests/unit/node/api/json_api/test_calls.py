@@ -108,20 +108,21 @@ async def test_a_publish_beyond_its_limit_of_records_is_refused(api):
 
 
 @pytest.mark.ci
-async def test_few_long_bodies_are_converted_at_a_time_and_a_short_one_passes_them(api, monkeypatch):
+async def test_few_long_bodies_are_converted_at_a_time_and_shorter_ones_pass_them(api, monkeypatch):
     shared, begun, gate = await create(api), [], Wait()
 
     def to_protobuf(descriptor, body, **_):
-        if body:
+        if len(body) == 100_000:
             begun.append(body)
             yield gate
         return b""
 
     monkeypatch.setattr(serving, "to_protobuf", to_protobuf)
-    calls = [await api.begin("ListTopics", b" " * 20_000) for _ in range(6)]
-    await until(lambda: shared.api_requests == 6 and len(begun) >= 4)
-    await api.ok("ListTopics", b"")
-    assert len(begun) == 4
+    calls = [await api.begin("ListTopics", b" " * 100_000) for _ in range(6)]
+    await until(lambda: shared.api_requests == 6 and len(begun) >= serving._PARSED_AT_ONCE)
+    for length in 0, 20_000:
+        await api.ok("ListTopics", b" " * length)
+    assert len(begun) == serving._PARSED_AT_ONCE
     gate.end()
     assert {await reader.readline() for reader, _ in calls} == {b"HTTP/1.1 200 OK\r\n"}
     for _, writer in calls:
