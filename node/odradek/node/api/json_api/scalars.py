@@ -112,12 +112,10 @@ def _base64(field: JsonField, means_base64: bool, text: Raw) -> bytes:
         letters = _string(text)
     except FieldError:
         raise unexpected("a string in base64", text, _advice(field)) from None
-    if "\n" in letters or "\r" in letters:
-        letters = letters.replace("\n", "").replace("\r", "")
     if (data := _from_base64(letters)) is None:
         raise FieldError(f"this is not base64, in which hello is aGVsbG8={_advice(field)}")
     # No word has padding, and hardly any decodes to text.
-    may_be_word = field.alternatives and not means_base64 and data and not letters.endswith("=")
+    may_be_word = field.alternatives and not means_base64 and data and "=" not in letters
     if may_be_word and not _ASCII_TEXT.fullmatch(data[:12]):
         raise FieldError(
             f"this may be base64 or plain text{_advice(field)}. For base64, add ?format=base64 to the URL"
@@ -126,6 +124,10 @@ def _base64(field: JsonField, means_base64: bool, text: Raw) -> bytes:
 
 
 def _from_base64(letters: str) -> bytes | None:
+    if not letters.isascii():
+        return None
+    if "\n" in letters or "\r" in letters:
+        letters = letters.replace("\n", "").replace("\r", "")
     if "-" in letters or "_" in letters:
         if "+" in letters or "/" in letters or _UUID.fullmatch(letters):
             return None

@@ -101,6 +101,17 @@ def test_a_list_far_beyond_its_limit_is_refused_before_it_is_parsed():
         tracemalloc.stop()
 
 
+def test_a_long_text_that_cannot_be_base64_is_refused_before_it_is_copied():
+    body = ('{"records":[{"value":"' + "a-b_c\\n" * 30_000 + '\U0001f600"}]}').encode()
+    tracemalloc.start()
+    try:
+        with pytest.raises(StatusError, match="not base64"):
+            parsed(body)
+        assert tracemalloc.get_traced_memory()[1] < 8 * len(body)  # as a str, it takes four times its bytes
+    finally:
+        tracemalloc.stop()
+
+
 @pytest.mark.parametrize(
     "element", ["{}", '{"valueJson":[' + "[0]," * 200 + "0]}"], ids=["parsed", "counted"]
 )
