@@ -273,6 +273,15 @@ def test_a_row_is_written_at_the_first_attempt(name, monkeypatch):
     assert '"ok":true' in stored(WIDE[name], json.dumps(row), InputForm.ROW)
 
 
+@pytest.mark.parametrize(
+    "cell", ["1e3", "-0", "1E-7", "1e400", "1.0e3", "0.10", "1" * 30, '[1e3, "\\u00fc"]', '{"a": -0}']
+)
+def test_a_cell_keeps_its_spelling_in_json(cell):
+    schema = Schema("JSON", '{"additionalProperties":{"type":["number","array","object"]}}')
+    [(data, _)] = from_json(WriterSchema(1, schema), [(json.dumps({"n": cell}).encode(), InputForm.ROW)])
+    assert data[5:].decode() == f'{{"n":{cell}}}'
+
+
 def test_a_cell_that_fits_as_no_string_is_read_again_as_json():
     schema = avro(record(a=["bytes", "int"], b=["bytes", "int"]))
     assert stored(schema, '{"a":"1234","b":"7"}', InputForm.ROW) == '{"a":"1234","b":7}'

@@ -24,6 +24,8 @@ _JSON_START: Final = re.compile(r'\s*(?:[\["{]|(?:true|false|null|-?[0-9][0-9.]*
 _OMITTED: Final = object()
 _CACHED_HEADERS: Final = 16
 
+WriteRow = Callable[[dict[str, Any], dict[str, str]], bytes]
+
 
 class ColumnKind(NamedTuple):
     """Which readings may fit a field. True is always safe, and only costs an attempt."""
@@ -44,7 +46,22 @@ def readings(cell: str) -> list[str]:
     as_string = exact_json.quoted(cell)
     if _spelled(cell) is cell:
         return [as_string]
-    return [as_string, cell.lower() if cell in _WORDS else cell.strip()]
+    return [as_string, _spelling(cell)]
+
+
+def json_of_row(row: dict[str, Any], cells: dict[str, str]) -> str:
+    """Return the JSON of the readings in `row`. A number keeps the spelling of its cell, such as 1e3 or -0."""
+    quoted = exact_json.quoted
+    members = [
+        f"{quoted(name)}:{quoted(value) if value == cells[name] else _spelling(cells[name])}"
+        for name, value in row.items()
+    ]
+    return "{" + ",".join(members) + "}"
+
+
+def _spelling(cell: str) -> str:
+    """Return the JSON of a cell that is not read as a string."""
+    return cell.lower() if cell in _WORDS else cell.strip() or "null"
 
 
 def _spelled(cell: str) -> Any:
@@ -76,9 +93,9 @@ class _Column:
 
 
 class RowWriter:
-    """Writes rows of cells. `kind_of` asks the schema about the field of a name."""
+    """Writes rows of cells. `write` gets the readings and the cells, and `kind_of` asks the schema about a field."""
 
-    def __init__(self, write: Callable[[Any], bytes], kind_of: Callable[[str], ColumnKind]) -> None:
+    def __init__(self, write: WriteRow, kind_of: Callable[[str], ColumnKind]) -> None:
         self._write = write
         self._columns_of = lru_cache(_CACHED_HEADERS)(
             lambda names: {name: _Column(kind_of(name)) for name in names}
@@ -94,7 +111,7 @@ class RowWriter:
         refusals: dict[str, int] = {}
         while True:
             try:
-                return self._write({name: value for name, value in row.items() if value is not _OMITTED})
+                return self._write({name: value for name, value in row.items() if value is not _OMITTED}, cells)
             except Misfit as misfit:
                 name = str(misfit.path[0]) if misfit.path else None
                 if name is None or name not in cells:

@@ -11,8 +11,7 @@ from enum import IntEnum, auto
 from functools import lru_cache, partial
 from typing import Any, Final, NamedTuple
 
-from odradek.proto.schemas import exact_json
-from odradek.proto.schemas.encoding.cells import RowWriter, readings
+from odradek.proto.schemas.encoding.cells import RowWriter, json_of_row, readings
 from odradek.proto.schemas.encoding.values import Misfit, as_utf8, parsed
 from odradek.proto.schemas.schema import CACHED_SCHEMAS, Schema, SchemaError
 from odradek.proto.schemas.worker import SchemaWorker
@@ -108,20 +107,20 @@ def _writers(schema: Schema, message: str) -> dict[InputForm, WriteText]:
         root = parse(schema).root
         validate = partial(json_schema.validate, root)
         write = write_cells = partial(_checked, validate)
-        rows = RowWriter(partial(_printed, validate), partial(json_schema.column_kind, root))
+        rows = RowWriter(partial(_checked_row, validate), partial(json_schema.column_kind, root))
     elif schema.format == "AVRO":
         from odradek.proto.schemas.encoding import avro
 
         write = partial(_converted, avro.writer(schema))
         of_cells = avro.writer(schema, for_cells=True)
         write_cells = partial(_converted, of_cells)
-        rows = RowWriter(of_cells, partial(avro.column_kind, schema))
+        rows = RowWriter(lambda row, _: of_cells(row), partial(avro.column_kind, schema))
     else:
         from odradek.proto.schemas.encoding.protobuf import ProtobufWriter
 
         writer = ProtobufWriter(schema, message)
         write = write_cells = partial(_converted, writer.write)
-        rows = RowWriter(writer.write, writer.column_kind)
+        rows = RowWriter(lambda row, _: writer.write(row), writer.column_kind)
     return {
         InputForm.JSON: write,
         InputForm.KEY: partial(_key, write),
@@ -137,12 +136,16 @@ def _converted(write: Callable[[Any], bytes], text: str) -> bytes:
 def _checked(validate: Callable[[Any], None], text: str) -> bytes:
     """Keep valid JSON as it is written, but for its line ends: a key must keep its bytes to keep its partition."""
     validate(parsed(text))
+    return _one_line(text)
+
+
+def _checked_row(validate: Callable[[Any], None], row: dict[str, Any], cells: dict[str, str]) -> bytes:
+    validate(row)
+    return _one_line(json_of_row(row, cells))
+
+
+def _one_line(text: str) -> bytes:
     return as_utf8(_LINE_END.sub("", text.strip()))
-
-
-def _printed(validate: Callable[[Any], None], value: Any) -> bytes:
-    validate(value)
-    return as_utf8(exact_json.dumps(value))
 
 
 def _key(write: WriteText, text: str) -> bytes:
