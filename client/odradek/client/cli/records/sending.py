@@ -12,7 +12,10 @@ from typing import TYPE_CHECKING, Any
 from odradek.client.cli import exits
 from odradek.client.cli.output.printing import drop_stdout
 from odradek.client.cli.records.columns import InputColumns, indexes_by
+from odradek.client.cli.records.input_format import RECORD_BYTES_MAX
 from odradek.client.errors import OdradekError, RecordTooLargeError, SendFailedError
+from odradek.client.outgoing.record_checks import RecordChecker
+from odradek.client.queue_options import checked_options
 
 if TYPE_CHECKING:
     from asyncio import Future
@@ -27,6 +30,7 @@ if TYPE_CHECKING:
 
 _Destination = tuple[str, int | None]
 """A topic, and a partition unless the producer chooses it."""
+_List = tuple[_Destination, InputColumns]
 
 
 class WrittenRecords:
@@ -75,7 +79,9 @@ def _print_places(written: Sequence[RecordMetadata]) -> None:
 
 
 class InputSender:
-    """Applies the command's options to the input's records, and gives them to the producer."""
+    """Applies the command's options to the input's records, and gives them to the producer.
+
+    If the command or the producer refuses a record, exactly those before it are sent. The user can go on from there."""
 
     def __init__(
         self,
@@ -123,12 +129,40 @@ class InputSender:
         destinations: dict[tuple[Any, ...], _Destination] = {}
         for named, indexes in indexes_by(records.topics, records.partitions).items():
             try:
-                destinations[named] = await self._checker.destination(*named)
-            except (exits.CommandError, OdradekError):
+                destinations[named] = await self._destination(*named)
+            except (exits.CommandError, OdradekError, ValueError):
                 await self._send_batch(records.taken(range(indexes[0])))
                 raise
-        for destination, some in _lists(records, destinations):
+        for destination, some in self._lists(records, destinations):
             await self._send_list(destination, some)
+
+    async def _destination(self, named_topic: str | None, named_partition: int | None) -> _Destination:
+        topic, partition = await self._checker.destination(named_topic, named_partition)
+        if for_queue := self._options.for_queue:
+            await self._producer.send_many(topic, [], **for_queue)  # raises if the topic has no queue
+        return topic, partition
+
+    def _lists(self, records: InputColumns, destinations: dict[tuple[Any, ...], _Destination]) -> list[_List]:
+        """Divide records by their destinations. If the producer will refuse one, no record passes another."""
+        if len(distinct := set(destinations.values())) == 1:
+            return [(distinct.pop(), records)]
+        each = [destinations[named] for named in zip(records.topics, records.partitions, strict=True)]
+        lists = list(_gathered(records, each))
+        if all(self._is_acceptable(topic, some) for (topic, _), some in lists):
+            return lists
+        runs = groupby(range(len(each)), each.__getitem__)
+        return [(destination, records.taken(list(run))) for destination, run in runs]
+
+    def _is_acceptable(self, topic: str, records: InputColumns) -> bool:
+        """Return whether the records pass the checks that the producer will make."""
+        for_queue = checked_options(self._options.for_queue)
+        try:
+            RecordChecker({}, RECORD_BYTES_MAX).check_many(
+                topic, records.values, records.keys, records.headers, None, records.timestamps_ms, options=for_queue
+            )
+        except (RecordTooLargeError, ValueError):
+            return False
+        return True
 
     async def _send_list(self, destination: _Destination, records: InputColumns) -> None:
         """Send the records, or those before the first that the producer refuses."""
@@ -153,14 +187,8 @@ class InputSender:
             self._written.watch(delivery)
 
 
-def _lists(
-    records: InputColumns, destinations: dict[tuple[Any, ...], _Destination]
-) -> Iterator[tuple[_Destination, InputColumns]]:
-    """Divide records by their destinations, so that each partition gets its records in the order of the input."""
-    if len(distinct := set(destinations.values())) == 1:
-        yield distinct.pop(), records
-        return
-    each = [destinations[named] for named in zip(records.topics, records.partitions, strict=True)]
+def _gathered(records: InputColumns, each: list[_Destination]) -> Iterator[_List]:
+    """Gather the records of each destination, so that each partition gets its records in the order of the input."""
     # A record without a partition may get any, so it must not pass one that has a partition.
     for _, run in groupby(range(len(each)), lambda index: each[index][1] is None):
         indexes = list(run)

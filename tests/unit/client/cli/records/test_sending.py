@@ -5,30 +5,38 @@ import pytest
 
 from odradek.client.cli import exits
 from odradek.client.cli.records.columns import InputColumns, InputRecord
+from odradek.client.cli.records.input_format import RECORD_BYTES_MAX
 from odradek.client.cli.records.input_reader import only
 from odradek.client.cli.records.sending import InputSender, WrittenRecords
-from odradek.client.errors import OdradekError, RecordTooLargeError, SendFailedError
+from odradek.client.errors import InvalidRecordError, OdradekError, SendFailedError
+from odradek.client.outgoing.record_checks import RecordChecker
+from odradek.client.queue_options import checked_options
 from odradek.client.records import RecordMetadata
+from odradek.proto import queue_headers as names
 
-OPTIONS = Namespace(key=None, header=[], timestamp=None, empty_is_tombstone=False, for_queue={})
+LARGE = bytes(RECORD_BYTES_MAX + 1)
 
 
 class Cluster:
-    """The producer and the checks, for a topic that lacks partition 9 and takes no value b"large"."""
+    """The producer and the checks, for topics that lack partition 9. Only the topic "plain" has no queue."""
 
     def __init__(self):
         self.lists = []
 
-    async def send_many(self, topic, values, keys, *, partition, **_):
-        if b"large" in values:
-            raise RecordTooLargeError("MESSAGE_TOO_LARGE", "too large")
-        self.lists.append((partition, b"".join(values)))
+    async def send_many(self, topic, values, keys=None, *, headers=None, partition=None, timestamps_ms=None, **queue):
+        RecordChecker({}, RECORD_BYTES_MAX).check_many(
+            topic, values, keys, headers, partition, timestamps_ms, options=checked_options(queue)
+        )
+        if queue and topic == "plain":
+            raise InvalidRecordError("INVALID_RECORD", "no queue")
+        if values:
+            self.lists.append((partition, b"".join(values)))
         return asyncio.Future()
 
     async def destination(self, topic, partition):
         if partition == 9:
             raise exits.CommandError("no partition 9")
-        return "t", partition
+        return topic or "t", partition
 
     async def check(self, records):
         pass
@@ -37,10 +45,12 @@ class Cluster:
         pass
 
 
-async def sent(*records):
+async def sent(*records, **for_queue):
+    """Send records, each an `InputRecord` or a partition and a value. Return the lists and the error."""
     cluster, written = Cluster(), WrittenRecords(verbose=False)
-    listed = [InputRecord(value, partition=partition) for partition, value in records]
-    await InputSender(OPTIONS, cluster, cluster, written).send_all(only(listed), cluster)
+    listed = [one if isinstance(one, InputRecord) else InputRecord(one[1], partition=one[0]) for one in records]
+    options = Namespace(key=None, header=[], timestamp=None, empty_is_tombstone=False, for_queue=for_queue)
+    await InputSender(options, cluster, cluster, written).send_all(only(listed), cluster)
     return cluster.lists, written.error
 
 
@@ -53,10 +63,28 @@ async def test_a_record_without_a_partition_passes_no_other():
     assert lists == [(0, b"a"), (None, b"bc"), (0, b"d")]
 
 
-@pytest.mark.parametrize("refused", [(9, b"x"), (0, b"large")])
+@pytest.mark.parametrize("refused", [(9, b"x"), (0, LARGE)])
 async def test_the_records_before_a_refused_one_are_sent(refused):
     lists, error = await sent((0, b"a"), (0, b"b"), (0, b"c"), refused, (0, b"d"))
     assert b"".join(values for _, values in lists) == b"abc" and error is not None
+
+
+@pytest.mark.parametrize("partition", [0, 1, 2])
+@pytest.mark.parametrize(
+    "fault",
+    [
+        {"value": LARGE},
+        {"timestamp_ms": 2**62},
+        {"topic": "plain"},
+        {"topic": "\ud800"},
+        {"headers": ((names.TTL_MS, b"soon"),)},
+    ],
+    ids=["size", "time", "no queue", "name", "header"],
+)
+async def test_among_several_partitions_just_the_records_before_a_refused_one_are_sent(fault, partition):
+    refused = InputRecord(b"x", partition=partition)._replace(**fault)
+    lists, error = await sent((0, b"a"), (1, b"b"), (0, b"c"), refused, (0, b"d"), (1, b"e"), priority=7)
+    assert sorted(b"".join(values for _, values in lists)) == sorted(b"abc") and error is not None
 
 
 async def test_a_list_that_partly_fails_is_counted_and_printed_in_its_turn(capsys):
