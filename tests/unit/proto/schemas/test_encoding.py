@@ -282,6 +282,11 @@ def test_a_cell_keeps_its_spelling_in_json(cell):
     assert data[5:].decode() == f'{{"n":{cell}}}'
 
 
+def test_an_empty_cell_is_null_in_a_required_field_that_can_hold_it():
+    text = 'import "google/protobuf/struct.proto"; message M { required google.protobuf.Value v = 1; }'
+    assert '"v":null' in stored(Schema("PROTOBUF", text), '{"v":""}', InputForm.ROW)
+
+
 def test_a_cell_that_fits_as_no_string_is_read_again_as_json():
     schema = avro(record(a=["bytes", "int"], b=["bytes", "int"]))
     assert stored(schema, '{"a":"1234","b":"7"}', InputForm.ROW) == '{"a":"1234","b":7}'

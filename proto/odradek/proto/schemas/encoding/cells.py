@@ -111,7 +111,9 @@ class RowWriter:
         refusals: dict[str, int] = {}
         while True:
             try:
-                return self._write({name: value for name, value in row.items() if value is not _OMITTED}, cells)
+                return self._write(
+                    {name: value for name, value in row.items() if value is not _OMITTED}, cells
+                )
             except Misfit as misfit:
                 name = str(misfit.path[0]) if misfit.path else None
                 if name is None or name not in cells:

@@ -87,7 +87,11 @@ class ProtobufWriter:
         if not fields or any(map(has_own_form, types)):
             return ColumnKind()
         may_be_missing = len(fields) < len(types) or not all(map(_is_required, fields))
-        return ColumnKind(any(map(_may_take_json_as_string, fields)), may_be_missing, may_be_missing)
+        return ColumnKind(
+            may_be_string=any(map(_may_take_json_as_string, fields)),
+            may_be_missing=may_be_missing,
+            may_be_null=may_be_missing or any(map(_holds_null, fields)),  # elsewhere null means missing
+        )
 
     def write(self, value: Any) -> bytes:
         """Return the payload. Raises Misfit."""
