@@ -6,6 +6,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Hashable, Mapping, Sequence
+from itertools import chain
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 if TYPE_CHECKING:
@@ -62,6 +63,13 @@ class InputColumns(NamedTuple):
     @classmethod
     def of_records(cls, records: Sequence[InputRecord]) -> InputColumns:
         return cls(*zip(*records, strict=True)) if records else cls.of_values((), ())
+
+    @classmethod
+    def joined(cls, parts: Sequence[InputColumns]) -> InputColumns:
+        """Return the records of one or more parts as one list."""
+        if len(parts) == 1:
+            return parts[0]
+        return cls(*(list(chain.from_iterable(column)) for column in zip(*parts, strict=True)))
 
     def taken(self, indexes: Sequence[int]) -> InputColumns:
         """Return the records at these indexes, which must ascend."""

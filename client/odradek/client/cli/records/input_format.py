@@ -17,8 +17,8 @@ import struct
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache, partial
-from itertools import repeat
-from typing import Final
+from itertools import compress, repeat
+from typing import Any, Final
 
 from odradek.client.cli.arguments.times import parse_timestamp_ms
 from odradek.client.cli.output.printing import complain
@@ -46,6 +46,7 @@ _ESCAPE_EXCESS: Final = 4
 """JSON may write a byte as six, such as \\u0000. Only two of them count towards `INPUT_BYTES_MAX`."""
 
 Read = Callable[[int], bytes]
+OnBad = Callable[[ValueError], None]
 ParseLines = Callable[[list[bytes], Sequence[int]], InputColumns]
 """Makes records of lines and their numbers. It raises ValueError if any of the lines is malformed."""
 
@@ -92,13 +93,44 @@ class InputFormat:
         self.unit = "line" if self._lines and b"".join(literals).count(b"\n") == 1 else "record"
         # Blank lines are skipped if each line has several fields.
         self._skips_blank = self._lines and self._end == b"\n" and b"\n" not in literals[0]
+        # Then no field can contain a line end, so the input can be cut into lines before they are looked at.
+        self._is_plain_line = self.unit == "line" and bool(letters[0]) and literals[-1] == b"\n"
 
     def records(
-        self, read: Read, on_bad: Callable[[ValueError], None] | None = None
-    ) -> Iterator[InputRecord]:
+        self, read: Read, on_bad: OnBad | None = None
+    ) -> Iterator[InputRecord] | Iterator[InputColumns]:
         """Yield the records of an input, from which `read(n)` returns up to n bytes. A record that does not match the
         template raises ValueError. If `on_bad` is given, it is called with the error instead and parsing continues,
         unless the template has lengths: the start of the next record is unknown then."""
+        if self._is_plain_line:
+            return read_lines(read, self._of_lines, on_bad=on_bad)
+        return self._one_by_one(read, on_bad)
+
+    def _of_lines(self, lines: list[bytes], numbers: Sequence[int]) -> InputColumns:
+        """Cut lines at the delimiters, one field at a time."""
+        if self._skips_blank and not all(lines):
+            lines, numbers = list(filter(None, lines)), list(compress(numbers, lines))
+        if not lines:
+            return InputColumns.of_records([])
+        delimiters = [literal for _, literal in self._parts[1::2]]
+        columns: list[Sequence[bytes]] = [lines]
+        for delimiter in delimiters[:-1]:
+            texts, found, rests = zip(*map(bytes.partition, columns.pop(), repeat(delimiter)), strict=True)
+            if not all(found):
+                raise ValueError(f"there is no {shown(delimiter)} in {shown(texts[found.index(b'')])}")
+            columns += texts, rests
+        if self._skips_blank and _may_have_odd_columns(lines, delimiters):
+            for column, before, after in zip(columns, [b"", *delimiters], delimiters, strict=False):
+                for text in filter(_is_odd, column):
+                    _check_column(text, before, after)
+        letters = [letter for letter, _ in self._parts[::2]]
+        converted: dict[str, Any] = {}
+        for letter, column in zip(letters, columns, strict=True):
+            _, name, convert = _FIELDS[letter]
+            converted[name] = list(map(convert, column)) if convert else column
+        return InputColumns.of_values([b""] * len(lines), numbers)._replace(**converted)
+
+    def _one_by_one(self, read: Read, on_bad: OnBad | None) -> Iterator[InputRecord]:
         source = _Buffered(read, self._lines)
         number = 0
         while not source.at_end():
@@ -141,7 +173,7 @@ class InputFormat:
                 delimiter = parts[index + 1][1]
                 # If the delimiter contains the record terminator, as in %k\n%s\n, search only for the delimiter.
                 text = source.until(delimiter, b"" if self._end in delimiter else self._end)
-                if self._skips_blank and (text[:1] == b'"' or _CARRIAGE_RETURN in text):
+                if self._skips_blank and _is_odd(text):
                     odd.append((text, separator, delimiter))
                 fields[letter], separator = text, delimiter
         # Check only now that the record is consumed, so that --skip-bad continues with the next one.
@@ -161,18 +193,28 @@ def lines_with_keys(
 
 
 def read_lines(
-    read: Read, parse: ParseLines, *, is_text: bool = True, is_json: bool = False
+    read: Read, parse: ParseLines, *, is_text: bool = True, is_json: bool = False, on_bad: OnBad | None = None
 ) -> Iterator[InputColumns]:
     """Yield the records of all lines that have arrived, before each further read. After the records before a malformed
-    line, raise ValueError with its number."""
+    line, raise ValueError with its number. If `on_bad` is given, it gets that error instead."""
     source = _Buffered(read, is_text, is_json=is_json)
     number = 1
     while not source.at_end():
         try:
             lines = source.whole_lines()
-        except InputTooLongError as error:
+        except (InputTooLongError, text_files.EncodingError) as error:
             raise ValueError(f"line {number} of the input: {error}") from None
-        yield from _until_malformed(parse, lines, range(number, number + len(lines)))
+        parts = []
+        for found in _records_and_errors(parse, lines, range(number, number + len(lines))):
+            if isinstance(found, InputColumns):
+                parts.append(found)
+            elif on_bad:
+                on_bad(found)
+            else:
+                yield from parts
+                raise found
+        if parts:
+            yield InputColumns.joined(parts)
         number += len(lines)
 
 
@@ -180,27 +222,30 @@ class _NoKeyError(ValueError):
     """A line lacks the key that its topic needs. The text continues a sentence about the line."""
 
 
-def _until_malformed(parse: ParseLines, lines: list[bytes], numbers: range) -> Iterator[InputColumns]:
-    """Yield the records of the lines. If one is malformed, halve the list to find it."""
+def _records_and_errors(
+    parse: ParseLines, lines: list[bytes], numbers: range
+) -> Iterator[InputColumns | ValueError]:
+    """Yield the records of the lines, and an error in the place of each malformed one. Halving the list finds them."""
     try:
         records = parse(lines, numbers)
     except ValueError as error:
         if len(lines) == 1:
             joint = " " if isinstance(error, _NoKeyError) else ": "
-            raise ValueError(f"line {numbers[0]} of the input{joint}{reason(error)}") from None
+            yield ValueError(f"line {numbers[0]} of the input{joint}{reason(error)}")
+            return
     else:
         yield records
         return
     middle = len(lines) // 2
-    yield from _until_malformed(parse, lines[:middle], numbers[:middle])
-    yield from _until_malformed(parse, lines[middle:], numbers[middle:])
+    yield from _records_and_errors(parse, lines[:middle], numbers[:middle])
+    yield from _records_and_errors(parse, lines[middle:], numbers[middle:])
 
 
 def _with_keys(
     delimiter: bytes, needs_keys: bool, lines: list[bytes], numbers: Sequence[int]
 ) -> InputColumns:
     keys, found, values = zip(*map(bytes.partition, lines, repeat(delimiter)), strict=True)
-    if delimiter in _CSV_DELIMITERS or b"\r" in b"".join(lines):
+    if _may_have_odd_columns(lines, [delimiter]):
         _check_columns(delimiter, keys, found, values)
     records = InputColumns.of_values(values, numbers)._replace(keys=keys)
     if all(found):
@@ -216,6 +261,17 @@ def _with_keys(
             value if has_key else line for value, line, has_key in zip(values, lines, found, strict=True)
         ],
     ).taken(filled)
+
+
+def _may_have_odd_columns(lines: list[bytes], delimiters: list[bytes]) -> bool:
+    """Return False if `_check_column` can find no fault in these lines."""
+    text = b"".join(lines)
+    return b"\r" in text or (b'"' in text and any(one in _CSV_DELIMITERS for one in delimiters))
+
+
+def _is_odd(text: bytes) -> bool:
+    """Return whether a column needs `_check_column`."""
+    return text[:1] == b'"' or _CARRIAGE_RETURN in text
 
 
 def _check_columns(
@@ -268,21 +324,30 @@ def parse_timestamp(text: str) -> int:
     return parse_timestamp_ms(text, round(time.time() * 1000))
 
 
-def _record(fields: Mapping[str, bytes | None], number: int) -> InputRecord:
-    topic, headers = fields.get("t"), fields.get("h") or b""
+def _time_ms(text: bytes) -> int:
     try:
-        timestamp_ms = parse_timestamp((fields["T"] or b"").decode()) if "T" in fields else None
+        return parse_timestamp(text.decode())
     except ValueError as error:
         raise ValueError(f"%T: {reason(error)}") from None
-    return InputRecord(
-        value=fields.get("s", b""),
-        key=fields.get("k"),
-        topic=None if topic is None else topic.decode(),
-        partition=_number(fields["p"], "%p", 0, 2**31) if "p" in fields else None,
-        timestamp_ms=timestamp_ms,
-        headers=parse_headers(headers) if headers else (),
-        number=number,
-    )
+
+
+#: For each placeholder, its field of `InputRecord` and of `InputColumns`, and what converts it unless it is bytes.
+_FIELDS: Final[dict[str, tuple[str, str, Callable[[Any], Any] | None]]] = {
+    "t": ("topic", "topics", bytes.decode),
+    "p": ("partition", "partitions", lambda text: _number(text, "%p", 0, 2**31)),
+    "k": ("key", "keys", None),
+    "s": ("value", "values", None),
+    "T": ("timestamp_ms", "timestamps_ms", _time_ms),
+    "h": ("headers", "headers", parse_headers),
+}
+
+
+def _record(fields: Mapping[str, bytes | None], number: int) -> InputRecord:
+    converted: dict[str, Any] = {"value": b"", "number": number}
+    for letter, text in fields.items():
+        name, _, convert = _FIELDS[letter]
+        converted[name] = convert(text) if convert else text
+    return InputRecord(**converted)
 
 
 def _number(text: bytes | None, letter: str, least: int, end: int) -> int:

@@ -158,7 +158,13 @@ class InputSender:
         for_queue = checked_options(self._options.for_queue)
         try:
             RecordChecker({}, RECORD_BYTES_MAX).check_many(
-                topic, records.values, records.keys, records.headers, None, records.timestamps_ms, options=for_queue
+                topic,
+                records.values,
+                records.keys,
+                records.headers,
+                None,
+                records.timestamps_ms,
+                options=for_queue,
             )
         except (RecordTooLargeError, ValueError):
             return False

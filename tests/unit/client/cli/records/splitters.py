@@ -1,11 +1,11 @@
 """The splitters that yield lists of records, as ones that yield each record."""
 
 from odradek.client.cli.records import input_format, json_lines
-from odradek.client.cli.records.columns import InputRecord
+from odradek.client.cli.records.columns import InputColumns, InputRecord
 
 
-def rows_of(columns):
-    return list(map(InputRecord, *columns))
+def rows_of(found):
+    return list(map(InputRecord, *found)) if isinstance(found, InputColumns) else [found]
 
 
 def _one_by_one(cut):
@@ -16,3 +16,7 @@ def _one_by_one(cut):
 
 lines_with_keys = _one_by_one(input_format.lines_with_keys)
 read_json_lines = _one_by_one(json_lines.read_json_lines)
+
+
+class InputFormat(input_format.InputFormat):
+    records = _one_by_one(input_format.InputFormat.records)

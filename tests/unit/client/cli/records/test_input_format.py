@@ -1,11 +1,11 @@
 import io
 
 import pytest
-from tests.unit.client.cli.records.splitters import lines_with_keys
+from tests.unit.client.cli.records.splitters import InputFormat, lines_with_keys
 
 from odradek.client.cli.records import input_format as module
 from odradek.client.cli.records.columns import InputRecord
-from odradek.client.cli.records.input_format import InputFormat, parse_header
+from odradek.client.cli.records.input_format import parse_header
 from odradek.client.cli.records.record_format import compile_format
 from odradek.client.records import ConsumerRecord
 
@@ -179,6 +179,15 @@ def test_utf_32_is_not_taken_for_utf_16():
 def test_the_lines_of_one_read_are_one_list():
     [records] = module.lines_with_keys(io.BytesIO(b"k:v\r\n" * 1000).read, b":")
     assert (list(records.keys), list(records.values)) == ([b"k"] * 1000, [b"v"] * 1000)
+
+
+def test_the_lines_of_a_template_are_one_list_also_around_bad_ones():
+    bad = []
+    read = io.BytesIO(b"k\tv\r\n\nbad\n" * 100).read
+    [records] = module.InputFormat("%k\\t%s\\n").records(read, bad.append)
+    assert (list(records.keys), list(records.values)) == ([b"k"] * 100, [b"v"] * 100)
+    assert list(records.numbers) == list(range(1, 300, 3))
+    assert [int(str(error).split()[1]) for error in bad] == list(range(3, 301, 3))
 
 
 def test_a_short_first_line_waits_for_no_further_input():

@@ -2,10 +2,10 @@ import io
 import json
 
 import pytest
-from tests.unit.client.cli.records.splitters import read_json_lines
+from tests.unit.client.cli.records.splitters import InputFormat, read_json_lines
 
 from odradek.client.cli.records.columns import InputRecord
-from odradek.client.cli.records.input_format import InputFormat, parse_timestamp
+from odradek.client.cli.records.input_format import parse_timestamp
 from odradek.client.cli.records.json_lines import _warn_of_seconds
 from odradek.client.cli.records.json_output import as_json_lines
 from odradek.client.records import ConsumerRecord

@@ -23,7 +23,9 @@ class Cluster:
     def __init__(self):
         self.lists = []
 
-    async def send_many(self, topic, values, keys=None, *, headers=None, partition=None, timestamps_ms=None, **queue):
+    async def send_many(
+        self, topic, values, keys=None, *, headers=None, partition=None, timestamps_ms=None, **queue
+    ):
         RecordChecker({}, RECORD_BYTES_MAX).check_many(
             topic, values, keys, headers, partition, timestamps_ms, options=checked_options(queue)
         )
@@ -48,7 +50,9 @@ class Cluster:
 async def sent(*records, **for_queue):
     """Send records, each an `InputRecord` or a partition and a value. Return the lists and the error."""
     cluster, written = Cluster(), WrittenRecords(verbose=False)
-    listed = [one if isinstance(one, InputRecord) else InputRecord(one[1], partition=one[0]) for one in records]
+    listed = [
+        one if isinstance(one, InputRecord) else InputRecord(one[1], partition=one[0]) for one in records
+    ]
     options = Namespace(key=None, header=[], timestamp=None, empty_is_tombstone=False, for_queue=for_queue)
     await InputSender(options, cluster, cluster, written).send_all(only(listed), cluster)
     return cluster.lists, written.error
