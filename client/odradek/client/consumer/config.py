@@ -38,6 +38,7 @@ class ConsumerConfig:
     session_timeout_ms: int | None = None
     rebalance_timeout_ms: int = REBALANCE_TIMEOUT_MS
     credit: int = 5000
+    min_credit: int = 1000
     max_buffered_bytes: int = 50_000_000
     auto_commit: bool = True
     isolation_level: str = "read_committed"
@@ -72,6 +73,7 @@ class ConsumerConfig:
                 'exactly_once cannot have offset_reset="latest": set the offsets of the group instead'
             )
         check_int("credit", self.credit, 1)
+        check_int("min_credit", self.min_credit, 1)
         check_int("max_buffered_bytes", self.max_buffered_bytes, 1, INT64_MAX)
         check_int("rebalance_timeout_ms", self.rebalance_timeout_ms, 1)
         partitions = self.partitions or {}
@@ -121,9 +123,7 @@ class ConsumerConfig:
                 exactly_once=self.exactly_once,
                 group_protocol=GROUP_PROTOCOLS[self.group_protocol],
             )
-            return pb.ConsumeRequest(
-                subscribe=subscribe, credit=self.credit, credit_bytes=self.max_buffered_bytes
-            )
+            return pb.ConsumeRequest(subscribe=subscribe, credit_bytes=self.max_buffered_bytes)
         assign = pb.Assign(group_id=self.group_id or "", offset_reset=reset, isolation_level=isolation)
         for tp, start in self._starts.items():
             position = positions.get(tp, start)
@@ -133,4 +133,4 @@ class ConsumerConfig:
                 position=None if position is None else position.to_proto(),
                 topic_id=topic_ids.get(tp.topic, b""),
             )
-        return pb.ConsumeRequest(assign=assign, credit=self.credit, credit_bytes=self.max_buffered_bytes)
+        return pb.ConsumeRequest(assign=assign, credit_bytes=self.max_buffered_bytes)

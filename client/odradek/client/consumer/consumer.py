@@ -86,6 +86,7 @@ class ConsumerSettings(TypedDict, Generic[V, K], total=False):
     session_timeout_ms: int
     rebalance_timeout_ms: int
     credit: int
+    min_credit: int
     max_buffered_bytes: int
     key_deserializer: Callable[[bytes], K] | None
     value_deserializer: Callable[[bytes], V] | None
@@ -142,7 +143,10 @@ class Consumer(Generic[V, K]):
       progress. If you omit this option and keep asking for records during a rebalance, the consumer may stop waiting
       after only 5 seconds. Another member then receives your unfinished records, so always pass the option if other
       tasks process the records.
-    * `credit` (5000), `max_buffered_bytes` (50 MB): how many records and bytes the consumer fetches in advance.
+    * `credit` (5000), `max_buffered_bytes` (50 MB): how many records and bytes the consumer fetches in advance, at
+      most.
+    * `min_credit` (1000, or `credit` if you pass that): how many records the consumer fetches in advance at first. It
+      raises this number toward `credit` while your program keeps up.
     * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object, such as `json_deserializer`.
       A key or value that is None stays None. The functions may run before your loop reaches the record.
     * `on_revoked`: a function that receives the partitions that this member loses. A rebalance waits for the function,
@@ -183,6 +187,8 @@ class Consumer(Generic[V, K]):
         if isinstance(topics, str):
             raise ValueError(TOPICS_ARE_A_LIST)
         chosen["topics"] = tuple(topics)
+        if "credit" in settings:
+            chosen.setdefault("min_credit", settings["credit"])
         chosen["instance_id"] = settings.get("instance_id") or f"{client_id}-{uuid.uuid4().hex}"
         chosen["is_instance_id_random"] = not settings.get("instance_id")
         self._config = ConsumerConfig(**chosen)  # type: ignore[arg-type]

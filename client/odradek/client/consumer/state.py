@@ -10,7 +10,7 @@ stream would begin elsewhere, the consumer sends a seek, so no record is skipped
 again meanwhile has another id, and its partitions start anew.
 
 Flow control: the node may send only as many records and bytes as the consumer has granted (its credit). The consumer
-grants more whenever half of that limit has been handed out or dropped.
+grants more whenever half of that limit has been handed out or dropped. `credit` adapts the limit on records.
 
 Rebalance: between `Revoking` and `Assigned` no record of a revoked partition is handed out. In the classic protocol all
 are revoked. The consumer sends `Release` when the program has finished the records that it already has of them. So the
@@ -28,6 +28,7 @@ from collections.abc import Iterable, Mapping, Sequence, Set
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 from odradek.client.consumer.config import ConsumerConfig
+from odradek.client.consumer.credit import CreditWindow
 from odradek.client.consumer.loan import LOAN_MAX, Loan, LoanDeserializer
 from odradek.client.consumer.partition import UNKNOWN, FetchBuffer, TopicPartitionState
 from odradek.client.errors import CommitFailedError, InvalidRequestError, OdradekError
@@ -90,7 +91,7 @@ class ConsumerState:
         self._outbox: list[pb.ConsumeRequest] = []
         self._events: list[RebalanceEvent] = []
         self._credit_due = 0
-        self._credit_step = max(1, config.credit // 2)
+        self._window = CreditWindow(config.min_credit, config.credit)
         self._used_bytes = 0
         """Bytes that were received, and for which no new credit was granted yet."""
         self._bytes_step = max(1, config.max_buffered_bytes // 2)
@@ -382,7 +383,9 @@ class ConsumerState:
         """Build the request that opens a stream and grants a whole window of credit."""
         positions = {tp: one.resume_position for tp, one in self._partitions.items()}
         known = {tp: at for tp, at in positions.items() if at is not None or tp.topic in self._recreated}
-        return self._config.first_request(known, self._topic_ids)
+        request = self._config.first_request(known, self._topic_ids)
+        request.credit = self._window.size
+        return request
 
     def on_disconnected(self, error: OdradekError | None = None) -> bool:
         """Drop the buffer and unsent requests of an ended stream. Returns whether only a transaction failed."""
@@ -642,7 +645,7 @@ class ConsumerState:
         """Whether a request should be sent now, without waiting for `next_deadline`."""
         return (
             bool(self._outbox)
-            or self._credit_due >= self._credit_step
+            or self._credit_due >= self._window.step
             or self._used_bytes - self._buffer.size_bytes >= self._bytes_step
             or (self._is_revoking and bool(self._unsent))
         )
@@ -660,7 +663,9 @@ class ConsumerState:
         if deadline is not None and (is_last or self._is_revoking or requests or deadline <= now_ms):
             requests.append(self._acknowledge_request())
         bytes_due = self._used_bytes - self._buffer.size_bytes
-        if (self._credit_due >= self._credit_step or bytes_due >= self._bytes_step) and not is_last:
+        if self._credit_due >= self._window.step:
+            self._credit_due += self._window.adapt(now_ms)
+        if (self._credit_due >= self._window.step or bytes_due >= self._bytes_step) and not is_last:
             if not requests:
                 requests.append(pb.ConsumeRequest())
             credit = self._credit_due if self._credit_due > 0 else 0  # `put_back` can leave a debt

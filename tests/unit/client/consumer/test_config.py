@@ -33,10 +33,8 @@ def test_topics_in_a_group():
         instance_id="i",
         offset_reset="latest",
         session_timeout_ms=7,
-        credit=9,
     )
     request = plan.first_request({}, {})
-    assert request.credit == 9
     assert request.subscribe == pb.Subscribe(
         topics=["a", "b"],
         group_id="g",

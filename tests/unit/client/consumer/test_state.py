@@ -65,6 +65,19 @@ def test_credit_is_granted_in_lots():
     assert told(state) == []
 
 
+def test_the_credit_follows_the_pace_of_the_program():
+    state = alone(assigned((0, 0)), min_credit=4, credit=20)
+    offset, now_ms, windows = 0, 0, []
+    unused = state.first_request().credit
+    for pause_ms in [10] * 5 + [500] + [5_000] * 4:
+        windows.append(unused)
+        state.on_response(records(0, range(offset, offset := offset + unused)))
+        take(state)
+        now_ms += pause_ms
+        unused = sum(request.credit for request in state.take_requests(now_ms))
+    assert windows == [4, 4, 8, 16, 20, 20, 20, 10, 5, 4]
+
+
 def test_what_is_dropped_costs_no_credit():
     state = alone(assigned((0, 2)), records(0, range(2)), records(9, range(2)), credit=4)
     assert told(state) == ["+4"]

@@ -54,8 +54,11 @@ class WorkerLane:
 
     async def run(self) -> None:
         disable_grpc_fork_handlers()
-        # The credit does not follow the window: a rebalance waits only for the records that have left the buffer.
-        ours: ConsumerSettings = {"auto_commit": False, "on_assigned": self._on_assigned}
+        ours: ConsumerSettings = {
+            "min_credit": 2 * self._window,  # a slow handler must not keep other partitions waiting for long
+            "auto_commit": False,
+            "on_assigned": self._on_assigned,
+        }
         settings = cast("ConsumerSettings", {**self._settings, **ours})
         try:
             async with self._log.reader(**settings) as reader, asyncio.TaskGroup() as group:

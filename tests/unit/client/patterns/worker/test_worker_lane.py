@@ -69,11 +69,11 @@ async def test_stop_finishes_what_had_begun_and_begins_nothing(window):
     assert log.committed["g"][PLACE] == window
 
 
-async def test_a_small_window_does_not_cost_a_round_trip_for_each_record():
+async def test_the_credit_begins_small_and_may_grow():
     log = filled(1)
     with patch.object(log, "reader", wraps=log.reader) as reader:
         async with running(WorkerLane(log, AsyncMock(), 1, {"topics": ["t"]})):
-            assert "credit" not in reader.call_args.kwargs
+            assert "credit" not in reader.call_args.kwargs and reader.call_args.kwargs["min_credit"] == 2
 
 
 async def test_what_is_left_is_not_acknowledged():
