@@ -18,6 +18,7 @@ from odradek.client.records import ConsumerRecord
 from odradek.common import text_files
 
 Convert: TypeAlias = Callable[[Any], Any]
+Decode: TypeAlias = Callable[[ConsumerRecord], ConsumerRecord[Any, Any]]
 T = TypeVar("T")
 
 _MARK: Final = text_files.MARK.encode()
@@ -93,13 +94,16 @@ def converter_of(settings: Mapping[str, Any], name: str) -> Convert | None:
     return function
 
 
-def decoder_of(settings: Mapping[str, Any]) -> Callable[[ConsumerRecord], ConsumerRecord[Any, Any]]:
-    """Return a function that applies the deserializers in `settings` to a record. It raises DeserializationError."""
-    of_key, of_value = (
-        converter_of(settings, "key_deserializer"),
-        converter_of(settings, "value_deserializer"),
-    )
-    return lambda record: deserialized(record, of_key, of_value) if of_key or of_value else record
+def deserializer_of(settings: Mapping[str, Any]) -> Decode | None:
+    """Return a function that applies the deserializers in `settings` to a record; None if there are none. The function
+    raises DeserializationError."""
+    of_key, of_value = (converter_of(settings, f"{part}_deserializer") for part in ("key", "value"))
+    return partial(_deserialized, of_key, of_value) if of_key or of_value else None
+
+
+def decoder_of(settings: Mapping[str, Any]) -> Decode:
+    """Return the function of `deserializer_of`, or one that leaves a record as it is."""
+    return deserializer_of(settings) or (lambda record: record)
 
 
 def serialized(name: str, data: object, serializer: Convert | None) -> bytes | None:
@@ -121,8 +125,8 @@ def serialized(name: str, data: object, serializer: Convert | None) -> bytes | N
     raise TypeError(f"{name} must be bytes, not {type(data).__name__}{hint}")
 
 
-def deserialized(
-    record: ConsumerRecord, of_key: Convert | None, of_value: Convert | None
+def _deserialized(
+    of_key: Convert | None, of_value: Convert | None, record: ConsumerRecord
 ) -> ConsumerRecord[Any, Any]:
     """Return a copy of the record with its key and value deserialized. Raises DeserializationError."""
     topic, partition, offset, timestamp_ms, key, value, headers = record

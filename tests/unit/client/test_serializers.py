@@ -4,7 +4,7 @@ import json
 import pytest
 
 from odradek.client import ConsumerRecord, DeserializationError, json_deserializer, json_serializer
-from odradek.client.serializers import converter_of, deserialized, serialized
+from odradek.client.serializers import converter_of, deserializer_of, serialized
 
 
 @pytest.mark.parametrize("serializer", [json_serializer, json.dumps])
@@ -13,7 +13,9 @@ def test_a_value_comes_back_and_a_tombstone_stays_one(value, serializer):
     data = serialized("value", value, serializer)
     assert (data is None) == (value is None)
     record = ConsumerRecord("t", 0, 0, 0, b"k", data)
-    assert deserialized(record, bytes.decode, json_deserializer) == ("t", 0, 0, 0, "k", value, ())
+    assert deserializer_of({"key_deserializer": bytes.decode, "value_deserializer": json_deserializer})(
+        record
+    ) == ("t", 0, 0, 0, "k", value, ())
 
 
 @pytest.mark.parametrize(
@@ -29,7 +31,7 @@ def test_a_record_that_cannot_be_deserialized_is_named():
     with pytest.raises(
         DeserializationError, match="record 7 of t-1: value_deserializer raised JSON"
     ) as raised:
-        deserialized(record, None, json_deserializer)
+        deserializer_of({"value_deserializer": json_deserializer})(record)
     assert raised.value.record is record
 
 

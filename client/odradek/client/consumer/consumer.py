@@ -13,14 +13,12 @@ import warnings
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
 from types import TracebackType
 from typing import Any, Final, Generic, Self, TypeAlias, TypedDict, Unpack
 
 from odradek.client.connection.cluster import DEFAULT_CLIENT_ID, ClusterConnection
 from odradek.client.consumer.config import TOPICS_ARE_A_LIST, ConsumerConfig
 from odradek.client.consumer.exactly_once import ExactlyOnceState, OffsetClaim
-from odradek.client.consumer.loan import LoanDeserializer
 from odradek.client.consumer.polled import PolledRecords
 from odradek.client.consumer.state import ACKNOWLEDGE_DELAY_MS, ConsumerState, RebalanceEvent
 from odradek.client.consumer.stream import ConsumeStream
@@ -43,7 +41,7 @@ from odradek.client.records import (
 from odradek.client.runtime.event_loop import check_loop, check_process, let_others_run, steady_ms
 from odradek.client.runtime.timeouts import TimeLimit
 from odradek.client.security import Security
-from odradek.client.serializers import converter_of, deserialized
+from odradek.client.serializers import deserializer_of
 
 Callback: TypeAlias = Callable[[Sequence[TopicPartition]], Awaitable[None] | None]
 
@@ -148,7 +146,7 @@ class Consumer(Generic[V, K]):
     * `min_credit` (1000, or `credit` if you pass that): how many records the consumer fetches in advance at first. It
       raises this number toward `credit` while your program keeps up.
     * `key_deserializer`, `value_deserializer`: functions that convert bytes to an object, such as `json_deserializer`.
-      A key or value that is None stays None. The functions may run before your loop reaches the record.
+      A key or value that is None stays None.
     * `on_revoked`: a function that receives the partitions that this member loses. A rebalance waits for the function,
       so you can commit there. With `group_protocol="classic"`, the member gives up all its partitions at each
       rebalance, and may then get some of them back.
@@ -175,10 +173,7 @@ class Consumer(Generic[V, K]):
         for kind, callback in self._callbacks.items():
             if callback is not None and not callable(callback):
                 raise TypeError(f"on_{kind} must be a function, not {callback!r:.80}")
-        self._of_key = converter_of(settings, "key_deserializer")
-        self._of_value = converter_of(settings, "value_deserializer")
-        deserialize = partial(deserialized, of_key=self._of_key, of_value=self._of_value)
-        self._loan_deserializer = LoanDeserializer(deserialize) if self._of_key or self._of_value else None
+        self._deserialize = deserializer_of(settings)
         chosen = {
             name: value for name, value in chosen.items() if name in ConsumerConfig.__dataclass_fields__
         }
@@ -280,9 +275,13 @@ class Consumer(Generic[V, K]):
         """
         if asyncio.get_running_loop() is not self._loop:
             check_loop(self._loop)
-        if steady_ms() < self._turn_ends_ms and not self._is_stopped:
-            for lent in self._state.loan.items:
-                return lent  # type: ignore[return-value]
+        may_borrow = steady_ms() < self._turn_ends_ms and not self._is_stopped
+        record: ConsumerRecord[Any, Any] | None = next(self._state.loan.items, None) if may_borrow else None
+        if record is None:
+            record = await self._next_and_lend()
+        return record if self._deserialize is None else self._deserialize(record)
+
+    async def _next_and_lend(self) -> ConsumerRecord:
         if self._begin_read() >= self._turn_ends_ms:
             self._turn_ends_ms = await let_others_run()
         while not self._is_closed and not self._is_stopped:
@@ -363,12 +362,9 @@ class Consumer(Generic[V, K]):
 
     def _take_and_lend(self) -> list[ConsumerRecord[Any, Any]]:
         """Take the next record for a loop over the consumer, and lend it those that follow."""
-        taken, deserializer = self._take(), self._loan_deserializer
-        if not taken:
+        if not (taken := self._take()):
             return []
-        if deserializer is not None:
-            taken = [deserializer.of_taken(taken[0])]
-        self._state.lend(steady_ms(), deserializer)
+        self._state.lend(steady_ms())
         if self._state.loan.uncounted and self._loan_timer is None:
             loop = asyncio.get_running_loop()
             self._loan_timer = loop.call_later(ACKNOWLEDGE_DELAY_MS / 1000, self._end_loan)
@@ -383,11 +379,11 @@ class Consumer(Generic[V, K]):
     def _take_many(self, most: int) -> list[ConsumerRecord[Any, Any]]:
         if not (raw := self._take()):
             return []
-        if self._of_key or self._of_value:
-            records = [deserialized(raw[0], self._of_key, self._of_value)]
+        if self._deserialize is not None:
+            records = [self._deserialize(raw[0])]
             with suppress(DeserializationError):  # the bad record stays buffered, and the next call raises
                 for record in self._state.peek(most - 1):
-                    records += [deserialized(record, self._of_key, self._of_value)]
+                    records += [self._deserialize(record)]
             raw += self._state.take(len(records) - 1)
         else:
             records = raw = raw + self._state.take(most - 1)

@@ -16,7 +16,6 @@ from typing import Any, Final, Generic, NamedTuple, Self, TypedDict, Unpack
 
 from odradek.client.connection.cluster import DEFAULT_CLIENT_ID, ClusterConnection
 from odradek.client.connection.rpc import rpc_of
-from odradek.client.consumer.loan import LoanDeserializer
 from odradek.client.consumer.queue_state import Disposition, MessageLock, QueueConsumerState, SettlementResult
 from odradek.client.consumer.stream import ReconnectingStream
 from odradek.client.descriptions import value_of
@@ -33,7 +32,7 @@ from odradek.client.runtime.event_loop import check_loop, check_process
 from odradek.client.runtime.forking import disable_grpc_fork_handlers
 from odradek.client.runtime.timeouts import TimeLimit
 from odradek.client.security import Security
-from odradek.client.serializers import Convert, converter_of, deserialized
+from odradek.client.serializers import Decode, deserializer_of
 from odradek.v1 import queue_service_pb2 as pb
 
 RECEIVE: Final = rpc_of(pb.ReceiveRequest)
@@ -140,9 +139,8 @@ class QueueConsumer(Generic[V, K]):
         self._queue = queue
         self._described: tuple[object, JoinedQueue] | None = None
         self._state = QueueConsumerState(pb.Join(queue=queue, auto_renew_ms=renew_ms), credit)
-        of_key, of_value = (converter_of(settings, f"{part}_deserializer") for part in ("key", "value"))
-        deserialize = partial(_deserialized, of_key, of_value)
-        self._deserializer = LoanDeserializer(deserialize) if of_key or of_value else None
+        decode = deserializer_of(settings)
+        self._deserialize = None if decode is None else partial(_deserialized, decode)
         self._connection = ClusterConnection(
             bootstrap,
             client_id=settings.get("client_id", DEFAULT_CLIENT_ID),
@@ -390,10 +388,9 @@ class QueueConsumer(Generic[V, K]):
     def _decoded(self, message: QueueMessage[Any, Any]) -> QueueMessage[V, K] | None:
         """Apply the deserializers. If they fail, reject the message and return None."""
         try:
-            return message if self._deserializer is None else self._deserializer.of_taken(message)
+            return message if self._deserialize is None else self._deserialize(message)
         except DeserializationError as error:
-            log.error("%s, so it is a dead letter", error.message)
-            self._settle(message, Disposition(pb.OUTCOME_REJECT, None, _short(error.message)))
+            self._settle(message, rejection_of(error))
             return None
 
     async def _change(self) -> None:
@@ -420,11 +417,14 @@ class QueueConsumer(Generic[V, K]):
         return stream
 
 
-def _deserialized(
-    of_key: Convert | None, of_value: Convert | None, message: QueueMessage
-) -> QueueMessage[Any, Any]:
-    record = deserialized(ConsumerRecord._make(message[:7]), of_key, of_value)
-    return QueueMessage._make(record + message[7:])
+def _deserialized(decode: Decode, message: QueueMessage) -> QueueMessage[Any, Any]:
+    return QueueMessage._make(decode(ConsumerRecord._make(message[:7])) + message[7:])
+
+
+def rejection_of(error: DeserializationError) -> Disposition:
+    """Log that a message cannot be decoded, and return its outcome."""
+    log.error("%s, so it is a dead letter", error.message)
+    return Disposition(pb.OUTCOME_REJECT, None, _short(error.message))
 
 
 def _short(reason: str) -> str:

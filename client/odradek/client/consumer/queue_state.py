@@ -17,7 +17,7 @@ from itertools import islice
 from typing import NamedTuple, TypeAlias
 
 from odradek.client.consumer.decoding import decode_consumed
-from odradek.client.consumer.loan import LOAN_MAX, Loan, LoanDeserializer
+from odradek.client.consumer.loan import LOAN_MAX, Loan
 from odradek.client.errors import OdradekError, from_proto
 from odradek.client.records import QueueMessage
 from odradek.client.runtime.event_loop import steady_ms
@@ -113,11 +113,10 @@ class QueueConsumerState:
         lock.is_taken = True
         return message
 
-    def lend(self, deserializer: LoanDeserializer[QueueMessage] | None) -> None:
+    def lend(self) -> None:
         """Offer the next messages in `loan`, after `take` has returned one."""
         assert self.joined is not None, "messages are lent without a node"
-        messages = [message for message, _ in islice(self._arrived, LOAN_MAX)]
-        self.loan.begin(messages if deserializer is None else deserializer.of_lent(messages))
+        self.loan.begin([message for message, _ in islice(self._arrived, LOAN_MAX)])
 
     def end_loan(self) -> None:
         if self.loan.uncounted:

@@ -29,7 +29,7 @@ from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 from odradek.client.consumer.config import ConsumerConfig
 from odradek.client.consumer.credit import CreditWindow
-from odradek.client.consumer.loan import LOAN_MAX, Loan, LoanDeserializer
+from odradek.client.consumer.loan import LOAN_MAX, Loan
 from odradek.client.consumer.partition import UNKNOWN, FetchBuffer, TopicPartitionState
 from odradek.client.errors import CommitFailedError, InvalidRequestError, OdradekError
 from odradek.client.records import INT64_MAX, ConsumerRecord, Position, TopicPartition, check_int
@@ -152,11 +152,10 @@ class ConsumerState:
         self._handed[progress] = records[-1].offset + 1
         self._credit_due += len(records)
 
-    def lend(self, now_ms: int, deserializer: LoanDeserializer[ConsumerRecord] | None = None) -> None:
+    def lend(self, now_ms: int) -> None:
         """Offer the next records in `loan`. Taking one of them is like a read that returns one record."""
         if not self.owes_release:  # each read may be the one that lets the rebalance continue
-            records = self.peek(LOAN_MAX)
-            self.loan.begin(records if deserializer is None else deserializer.of_lent(records))
+            self.loan.begin(self.peek(LOAN_MAX))
             self._lent_ms = now_ms
 
     def end_loan(self) -> None:

@@ -90,7 +90,7 @@ class BackgroundLoop:
     def check_may_wait(self) -> None:
         if self.is_current_thread:
             raise RuntimeError(
-                "deserializers, partitioners and callbacks of futures run in the thread of the client, "
+                "partitioners, callbacks of futures and the deserializers of a poll run in the thread of the client, "
                 "so they cannot wait for a client"
             )
 

@@ -17,10 +17,11 @@ from functools import partial, wraps
 from typing import Any, Final, Generic, Self, TypeAlias, Unpack
 
 from odradek.client.consumer import consumer
-from odradek.client.errors import ClosedError
+from odradek.client.errors import ClosedError, DeserializationError
 from odradek.client.records import ConsumerRecord, K, OutputRecord, TopicPartition, V
 from odradek.client.runtime.event_loop import steady_ms
 from odradek.client.sync.background import BlockingClient, blocking
+from odradek.client.sync.deserializing import ThreadDeserializer
 
 _ITERATION_POLL_MS: Final = 60_000
 _NOTHING: Final[Iterator[ConsumerRecord[Any, Any]]] = iter(())
@@ -55,6 +56,7 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
         self._due: Callable[[], object] | None = None
         self.called_back = asyncio.Event()
         self.borrower = _Borrower()
+        self.deserializer = None if self._deserialize is None else ThreadDeserializer(self._deserialize)
         self._holder: threading.Thread | None = None
         """The thread whose records the next read acknowledges."""
 
@@ -102,8 +104,9 @@ class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
     has records, because it would mark those as processed. Call `stop` from a signal handler or another thread to end
     the loop.
 
-    `on_assigned` and `on_revoked` must be plain functions, and run in the thread that reads. Deserializers run in a
-    background thread, and must not block.
+    `on_assigned` and `on_revoked` must be plain functions, and run in the thread that reads. So do deserializers in a
+    loop over the consumer. `poll` runs them in a background thread, where they must not block. If one fails in the main
+    thread and then succeeds for the same record, the loop raises its own exception, and the record is read again.
     """
 
     def __init__(
@@ -116,17 +119,26 @@ class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
 
     def __next__(self) -> ConsumerRecord[V, K]:
         """Wait for the next record. The iteration ends when the consumer is stopped or closed."""
+        record: ConsumerRecord[Any, Any]
         try:
-            self._started()
-            if not self._client._is_stopped:
-                for (
-                    lent
-                ) in self._client.borrower.lent:  # unlike a call of `next`, this gives Ctrl-C no chance
-                    return lent
-            return self._next_and_borrow()
+            background = self._started()
+            client = self._client
+            # Unlike a call of `next`, a loop gives Ctrl-C no chance between taking a record and keeping it.
+            for record in _NOTHING if client._is_stopped else client.borrower.lent:  # noqa: B007
+                break
+            else:
+                record = self._next_and_borrow()
         except ClosedError:
             if self._is_closed or self._client._is_closed:
                 raise StopIteration from None
+            raise
+        try:
+            return record if client.deserializer is None else client.deserializer.apply(record, background)
+        except DeserializationError:
+            raise
+        except BaseException:  # of a signal handler
+            client.borrower.lent = _NOTHING  # this record comes first
+            background.loop.call_soon_threadsafe(client.put_back, _Taken([record]))
             raise
 
     def _next_and_borrow(self) -> ConsumerRecord[V, K]:

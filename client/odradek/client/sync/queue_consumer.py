@@ -7,10 +7,12 @@ from functools import partial, wraps
 from typing import Any, Generic, Self, Unpack
 
 from odradek.client.consumer import queue_consumer
-from odradek.client.consumer.queue_state import MessageLock
-from odradek.client.errors import ClosedError
+from odradek.client.consumer.queue_state import Disposition, MessageLock
+from odradek.client.errors import ClosedError, DeserializationError
 from odradek.client.records import K, QueueMessage, V
-from odradek.client.sync.background import BlockingClient, blocking
+from odradek.client.runtime.event_loop import steady_ms
+from odradek.client.sync.background import BackgroundLoop, BlockingClient, blocking
+from odradek.client.sync.deserializing import ThreadDeserializer
 
 log = logging.getLogger(__name__)
 
@@ -18,23 +20,50 @@ log = logging.getLogger(__name__)
 class _LendingQueueConsumer(queue_consumer.QueueConsumer[Any, Any]):
     """The asyncio consumer behind `sync.QueueConsumer`. Other threads take most of its messages from a loan."""
 
-    async def receive_and_lend(self, timeout_ms: int | None) -> QueueMessage[Any, Any] | None:
-        if (message := await self.receive(timeout_ms)) is not None:
-            self._state.lend(self._deserializer)
+    def __init__(
+        self, bootstrap: str | None, queue: str, settings: queue_consumer.QueueConsumerSettings[Any, Any]
+    ) -> None:
+        super().__init__(bootstrap, queue, **settings)
+        self.deserializer: ThreadDeserializer[QueueMessage[Any, Any]] | None = None
+        if self._deserialize is not None:
+            self.deserializer = ThreadDeserializer(self._deserialize)
+        self._deserialize = None  # the threads do that
+        self.interrupted: list[QueueMessage] = []
+        """Messages that were taken, and did not reach the program because a signal handler raised."""
+
+    async def receive_and_lend(self, deadline_ms: int | None) -> QueueMessage[Any, Any] | None:
+        self._open_stream()
+        if self.interrupted:
+            return self.interrupted.pop()
+        message = await self.receive(None if deadline_ms is None else deadline_ms - steady_ms())
+        if message is not None:
+            self._state.lend()
         return message
 
-    def accept_posted(self, lock: MessageLock) -> None:
+    def put_back(self, message: QueueMessage) -> None:
+        self._state.end_loan()
+        self.interrupted.append(message)
+
+    def post_verdict(
+        self, background: BackgroundLoop, message: QueueMessage[Any, Any], verdict: Disposition
+    ) -> None:
+        """Settle a message from another thread, without waiting."""
+        background.post(partial(self._send_unless_closed, self._lock_to_settle(message), verdict))
+
+    def _send_unless_closed(self, lock: MessageLock, verdict: Disposition) -> None:
         if self._is_closed:
             log.warning("a message may be delivered again: another thread has closed the consumer")
         else:
-            self._send_verdict(lock, queue_consumer.ACCEPT)
+            self._send_verdict(lock, verdict)
 
 
 class QueueConsumer(BlockingClient[_LendingQueueConsumer], Generic[V, K]):
     """The blocking form of `odradek.client.QueueConsumer`. Use it in a `with` block and a `for` loop.
 
     Threads that share the consumer get different messages, so set `credit` (how many messages the consumer may hold at
-    once) to the number of threads. Call `stop` from a signal handler or another thread to end the loop."""
+    once) to the number of threads. Call `stop` from a signal handler or another thread to end the loop.
+
+    Deserializers run in the thread that receives the message, as in a loop over `sync.Consumer`."""
 
     def __init__(
         self,
@@ -42,7 +71,7 @@ class QueueConsumer(BlockingClient[_LendingQueueConsumer], Generic[V, K]):
         queue: str = "",
         **settings: Unpack[queue_consumer.QueueConsumerSettings[V, K]],
     ) -> None:
-        super().__init__(lambda: _LendingQueueConsumer(bootstrap, queue, **settings))
+        super().__init__(lambda: _LendingQueueConsumer(bootstrap, queue, settings))
 
     def __iter__(self) -> Self:
         return self
@@ -58,18 +87,32 @@ class QueueConsumer(BlockingClient[_LendingQueueConsumer], Generic[V, K]):
 
     def receive(self, timeout_ms: int | None = None) -> QueueMessage[V, K] | None:
         """Wait for the next message. Returns None after `timeout_ms`, or when the consumer has stopped."""
-        self._started()
-        for lent in self._client._state.loan.items:  # unlike a call of `next`, this gives Ctrl-C no chance
-            return lent  # type: ignore[return-value]
-        message: QueueMessage[V, K] | None = self._run(lambda client: client.receive_and_lend(timeout_ms))
-        return message
+        background = self._started()
+        client = self._client
+        deadline_ms = None if timeout_ms is None else steady_ms() + timeout_ms
+        while True:
+            # Unlike a call of `next`, a loop gives Ctrl-C no chance between taking a message and keeping it.
+            for lent in client._state.loan.items:
+                message: QueueMessage[Any, Any] | None = lent
+                break
+            else:
+                message = background.run(partial(client.receive_and_lend, deadline_ms))
+            if message is None or client.deserializer is None:
+                return message
+            try:
+                return client.deserializer.apply(message, background)
+            except DeserializationError as error:
+                client.post_verdict(background, message, queue_consumer.rejection_of(error))
+            except BaseException:  # of a signal handler
+                background.run(partial(client.put_back, message))
+                raise
 
     @wraps(queue_consumer.QueueConsumer.accept_nowait)
     def accept_nowait(self, message: QueueMessage[Any, Any]) -> None:
         background = self._started()
         if self._is_closed:
             raise ClosedError("the consumer is closed")
-        background.post(partial(self._client.accept_posted, self._client._lock_to_settle(message)))
+        self._client.post_verdict(background, message, queue_consumer.ACCEPT)
 
     stop = blocking(queue_consumer.QueueConsumer.stop)
     joined = blocking(queue_consumer.QueueConsumer.joined)

@@ -1,6 +1,7 @@
 import itertools
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 from tests.support.waiting import wait_until
@@ -131,22 +132,35 @@ def test_finished_records_are_committed_while_the_loop_is_stuck_at_the_next(brok
         assert next(consumer).offset == 8
 
 
-def test_a_loop_deserializes_each_record_once_and_out_of_reach_of_signal_handlers(broker):
-    seen = []
+def test_a_loop_deserializes_a_record_only_when_it_gets_there(broker):
+    reused = []
 
     def deserialize(data):
-        assert threading.current_thread() is not threading.main_thread()
-        seen.append(int(data))
-        return 60 // (int(data) - 3)
+        reused[:] = [60 // (int(data) - 3)]
+        return reused
 
     with broker.consumer("t", group_id="g", value_deserializer=deserialize) as consumer:
-        for value in -20, -30, -60:
-            assert next(consumer).value == value
-            consumer.commit()  # ends the loan
+        assert [next(consumer).value[0] for _ in range(3)] == [-20, -30, -60]
         with pytest.raises(DeserializationError, match=r"record 3 .* ZeroDivisionError"):
             next(consumer)
-        assert [next(consumer).value for _ in range(2)] == [60, 30]
-    assert seen == list(range(len(seen)))
+        assert [next(consumer).value[0] for _ in range(2)] == [60, 30]
+
+
+@pytest.mark.parametrize("interrupt", [KeyboardInterrupt, TimeoutError])
+def test_a_signal_handler_that_raises_in_a_deserializer_costs_no_record(broker, interrupt):
+    pending, values = set(range(0, 100, 7)), []
+
+    def deserialize(data):
+        if int(data) in pending:
+            pending.remove(int(data))
+            raise interrupt
+        return int(data)
+
+    with broker.consumer("t", group_id="g", value_deserializer=deserialize) as consumer:
+        while 99 not in values:
+            with suppress(interrupt):
+                values.append(next(consumer).value)
+    assert values == list(range(100))
 
 
 def test_a_loop_gets_the_record_of_an_interrupted_read_before_those_that_were_lent(broker, monkeypatch):

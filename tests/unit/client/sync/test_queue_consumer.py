@@ -1,5 +1,6 @@
 import itertools
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 
@@ -45,6 +46,23 @@ def test_flush_waits_until_accepts_and_rejections_are_stored(broker, caplog):
     assert "ZeroDivisionError" in caplog.text
     with broker.admin() as admin:
         assert [one.record.value for one in admin.peek_queue("jobs", state="dead")] == [b"5"]
+
+
+def test_a_signal_handler_that_raises_in_a_deserializer_makes_no_dead_letter(broker):
+    pending, reused, values = set(range(0, 100, 7)), [], []
+
+    def deserialize(data):
+        if int(data) in pending:
+            pending.remove(int(data))
+            raise TimeoutError
+        reused[:] = [int(data)]
+        return reused
+
+    with broker.queue_consumer("jobs", credit=100, value_deserializer=deserialize) as consumer:
+        while 99 not in values:
+            with suppress(TimeoutError):
+                values += next(consumer).value
+    assert values == list(range(100))
 
 
 @pytest.mark.ci
