@@ -4,7 +4,6 @@ features; and from `cli/tasks` decommission, rebalance and voters."""
 from __future__ import annotations
 
 import argparse
-from collections.abc import Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
@@ -316,12 +315,25 @@ async def _partitions(options: argparse.Namespace) -> int:
     return exits.worst(codes)
 
 
-async def _partition_list(
-    admin: Admin, chosen: Iterable[tuple[str, list[int] | None]]
-) -> list[TopicPartition]:
-    from odradek.client.cli.arguments.resolving import partitions_of
+class _NamedPartitions:
+    """Finds the partitions that arguments name, with one request for each topic."""
 
-    return [tp for topic, numbers in chosen for tp in await partitions_of(admin, topic, numbers)]
+    def __init__(self, admin: Admin) -> None:
+        self._admin = admin
+        self._by_topic: dict[str, list[TopicPartition]] = {}
+
+    async def of(self, topic: str, numbers: list[int] | None) -> list[TopicPartition]:
+        """Return all partitions of a topic, or those in `numbers`. Raises CommandError if one does not exist."""
+        from odradek.client.cli.arguments.resolving import partitions_of
+
+        if topic not in self._by_topic:
+            self._by_topic[topic] = await partitions_of(self._admin, topic)
+        known = self._by_topic[topic]
+        if numbers is None:
+            return known
+        if max(numbers) >= len(known):
+            return await partitions_of(self._admin, topic, numbers)  # its error names the missing one
+        return [known[number] for number in numbers]
 
 
 async def _reassign(options: argparse.Namespace) -> int:
@@ -331,11 +343,14 @@ async def _reassign(options: argparse.Namespace) -> int:
 
     changes: dict[TopicPartition, list[int] | None] = {}
     async with open_admin(options) as admin:
+        partitions = _NamedPartitions(admin)
         for topic, numbers, nodes in options.moves:
-            changes |= dict.fromkeys(await _partition_list(admin, [(topic, numbers)]), nodes)
-        for topic, numbers in options.cancel:
-            named = await _partition_list(admin, [(topic, numbers)])
+            changes |= dict.fromkeys(await partitions.of(topic, numbers), nodes)
+        moving = set()
+        if options.cancel:
             moving = {(one.topic, one.partition) async for one in admin.list_reassignments()}
+        for topic, numbers in options.cancel:
+            named = await partitions.of(topic, numbers)
             # A whole topic means those of its partitions that move.
             changes |= dict.fromkeys(
                 named if numbers else [one for one in named if one in moving] or named, None
@@ -383,7 +398,8 @@ def _show_outcomes(options: argparse.Namespace, outcomes: list[PartitionOutcome]
 
 async def _elect_leaders(options: argparse.Namespace) -> int:
     async with open_admin(options) as admin:
-        partitions = await _partition_list(admin, options.partitions)
+        named = _NamedPartitions(admin)
+        partitions = [tp for topic, numbers in options.partitions for tp in await named.of(topic, numbers)]
         if options.unclean and is_shown(options):
             from odradek.client.cli.output.deletion_previews import leaderless
 

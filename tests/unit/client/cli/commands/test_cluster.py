@@ -4,6 +4,7 @@ import pytest
 import yaml
 
 from odradek.client import AccessDeniedError, sync
+from odradek.client.admin import Admin
 from odradek.client.cli import exits
 from odradek.client.descriptions import Acl, ConfigResource, NodeCondition
 from odradek.common.version import VERSION
@@ -55,6 +56,15 @@ def test_a_cluster_of_one(odradek, server):
 def test_moves_and_elections(odradek, arguments, code):
     odradek("topic", "create", "c-moves", "-p", "2", "--if-not-exists")
     assert odradek("cluster", *arguments).code == code
+
+
+def test_a_reassignment_asks_once_for_a_topic_that_several_arguments_name(odradek, monkeypatch):
+    odradek("topic", "create", "c-moves", "-p", "2", "--if-not-exists")
+    asked, get_topic = [], Admin.get_topic
+    monkeypatch.setattr(Admin, "get_topic", lambda admin, name: asked.append(name) or get_topic(admin, name))
+    moved = odradek("cluster", "reassign", "c-moves/1:1", "c-moves/0:1", "-o", "json")
+    assert sorted(row["partition"] for row in json.loads(moved.out)) == [0, 1]
+    assert asked == ["c-moves"]
 
 
 def test_the_release_is_shown_also_without_a_verb(odradek):
