@@ -49,8 +49,9 @@ class MembershipEvents(NamedTuple):
 class QueueMembership:
     """The membership of one consumer. Raises QueueError for an exclusive one that the queue cannot have.
 
-    Call `join`, `stay`, `subscribe` and `unsubscribe`, and `leave` also after an error. A consumer `may_be_brief` if
-    its connection has cancelled another."""
+    Call `join`, `stay`, `subscribe` and `unsubscribe`, and then `cancel` or `leave`, the latter also after an error.
+    A consumer `may_be_brief` if its connection has cancelled another. It may then share its member with the
+    connection's last and next consumer (`spares`)."""
 
     __slots__ = (
         "_context",
@@ -94,22 +95,20 @@ class QueueMembership:
         self._was_admitted = False
         self._is_held_back = False
         """Whether `is_admitted` has said no since the consumer was last woken."""
-        is_plain = not (
-            is_exclusive or options.is_single_active or queue.is_auto_delete or queue.target_topic
-        )
-        is_reusable = may_be_brief and is_plain and service.spares.is_allowed()
-        spare = (
-            service.spares.take(queue.group, context.connection_id, self._session_s) if is_reusable else None
-        )
-        self._is_reused = spare is not None
-        self._member = spare or self._new_member(
-            EXCLUSIVE if is_exclusive else REUSABLE if is_reusable else ""
-        )
+        self._is_reused = False
+        if is_exclusive:
+            self._member = self._new_member(EXCLUSIVE)
+        elif may_be_brief and _may_have_spares(queue) and service.spares.is_allowed():
+            spare = service.spares.take(queue.group, context.connection_id, self._session_s)
+            self._is_reused = spare is not None
+            self._member = spare or self._new_member(REUSABLE)
+        else:
+            self._member = self._new_member()
         if options.is_single_active:
             activation = Activation.DISPLACES if options.is_quorum else Activation.WAITS
             self._member.single_active = SingleActiveState(activation, priority)
 
-    def _new_member(self, id_suffix: str) -> QueueMember:
+    def _new_member(self, id_suffix: str = "") -> QueueMember:
         group_id = self.queue.group
         batcher = self._service.heartbeats.of(group_id)
         # In the node's name, or a consumer that has lost its permission could not leave.
@@ -289,6 +288,13 @@ class QueueMembership:
 
     def _queue_exists(self) -> bool:
         return self._service.catalog.exists(self.queue, self._topic_id)
+
+
+def _may_have_spares(queue: DeclaredQueueRecord) -> bool:
+    """Whether the leave of a consumer may wait: it makes no other one active, and deletes no queue.
+
+    An alias has none, because its group is a native queue's, whose offsets and topics change only while it is empty."""
+    return not (options_of(queue).is_single_active or queue.is_auto_delete or queue.target_topic)
 
 
 @lru_cache(16)

@@ -4,10 +4,12 @@ Some clients start a consumer for each message, and a join and a leave each cost
 has cancelled a consumer, its plain consumers get *reusable* members, which their ids show. Such a member is a *spare*
 while it has no consumer.
 
-Invariant: a spare never counts as a consumer, and keeps none away. Before the coordinator shows a group with reusable
-members, or refuses a join because of them, it has their nodes `release` the spares
-(`api/kafka/handlers/spare_members`). A coordinator of the last release would not do that, and no data level tells the
-two apart. So there are spares only on the host of a cluster's only voter.
+Invariant: a spare never counts as a queue's consumer, and keeps none away. Before the coordinator describes a group
+with reusable members, or refuses a join because of them, it has their nodes `release` the spares
+(`api/kafka/handlers/spare_members`). A coordinator of 0.6.0 would not do that, and no data level tells the two apart.
+So there are spares only on the host of a cluster's only voter.
+
+The lists of all groups, and the metrics of groups, wait for no other process. They show a spare as a member.
 """
 
 from __future__ import annotations
@@ -19,6 +21,7 @@ from typing import Any, Final
 from odradek.node.queues.members.member import QueueMember
 
 KEPT_S: Final = 1.0
+"""How long a spare waits for its next consumer."""
 
 
 class SpareMembers:
