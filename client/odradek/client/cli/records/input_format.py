@@ -93,8 +93,10 @@ class InputFormat:
         self.unit = "line" if self._lines and b"".join(literals).count(b"\n") == 1 else "record"
         # Blank lines are skipped if each line has several fields.
         self._skips_blank = self._lines and self._end == b"\n" and b"\n" not in literals[0]
-        # Then no field can contain a line end, so the input can be cut into lines before they are looked at.
-        self._is_plain_line = self.unit == "line" and bool(letters[0]) and literals[-1] == b"\n"
+
+    def _is_plain_line(self) -> bool:
+        """Return whether the template is one line that begins and ends with a field, so that no field spans lines."""
+        return self.unit == "line" and bool(self._parts[0][0]) and self._parts[-1] == ("", b"\n")
 
     def records(
         self, read: Read, on_bad: OnBad | None = None
@@ -102,7 +104,7 @@ class InputFormat:
         """Yield the records of an input, from which `read(n)` returns up to n bytes. A record that does not match the
         template raises ValueError. If `on_bad` is given, it is called with the error instead and parsing continues,
         unless the template has lengths: the start of the next record is unknown then."""
-        if self._is_plain_line:
+        if self._is_plain_line():
             return read_lines(read, self._of_lines, on_bad=on_bad)
         return self._one_by_one(read, on_bad)
 
