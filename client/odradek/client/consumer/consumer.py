@@ -276,12 +276,11 @@ class Consumer(Generic[V, K]):
         if asyncio.get_running_loop() is not self._loop:
             check_loop(self._loop)
         may_borrow = steady_ms() < self._turn_ends_ms and not self._is_stopped
-        record: ConsumerRecord[Any, Any] | None = next(self._state.loan.items, None) if may_borrow else None
-        if record is None:
-            record = await self._next_and_lend()
+        lent = next(self._state.loan.items, None) if may_borrow else None
+        record: ConsumerRecord[Any, Any] = lent or await self._next_and_lend()
         return record if self._deserialize is None else self._deserialize(record)
 
-    async def _next_and_lend(self) -> ConsumerRecord:
+    async def _next_and_lend(self) -> ConsumerRecord[Any, Any]:
         if self._begin_read() >= self._turn_ends_ms:
             self._turn_ends_ms = await let_others_run()
         while not self._is_closed and not self._is_stopped:
