@@ -68,7 +68,7 @@ def _program(name):
 
 
 def _facts(scenarios):
-    """Raises ToolMissing, before anything is measured."""
+    """Return the versions that the page names. Raises ToolMissing, before anything is measured."""
     peers = {COMPARISONS[load.name].peer for scenario in scenarios for load in scenario.loads}
     versions = [f"confluent-kafka {confluent_kafka.version()}", f"pika {pika.__version__}"]
     if loads.KCAT in peers:

@@ -24,7 +24,7 @@ class ThreadDeserializer(Generic[T]):
         self._lock = threading.RLock()
 
     def apply(self, record: T, background: BackgroundLoop) -> T:
-        """Raises DeserializationError for a bad record. After any other exception, the record must be read again."""
+        """Return the record deserialized, or raise DeserializationError. After another exception, read it again."""
         with self._lock:
             try:
                 return self._deserialize(record)

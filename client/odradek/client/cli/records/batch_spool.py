@@ -31,7 +31,7 @@ class BatchSpool:
         self._read_bytes += count
 
     def add(self, batch: InputBatch) -> None:
-        """Raises CommandError."""
+        """Keep a batch until it is sent. Raises CommandError."""
         try:
             pickle.dump((self._read_bytes, batch), self._file)
             self._file.flush()

@@ -128,7 +128,8 @@ class _JsonReader:
 
     def _fill(self, message: Any, descriptor: Any, text: Raw, path: str) -> Steps[None]:
         known = _members_by_name(descriptor, self._means_base64)
-        self._names.descriptor, self._names.unseen = descriptor, known.copy()
+        self._names.descriptor = descriptor
+        self._names.unseen = known.copy()
         try:
             members: dict[Any, Raw] = self._object.decode(text)
         except ValidationError:
