@@ -317,8 +317,10 @@ class QueueConsumer(Generic[V, K]):
             stream.wake()
         while not self._is_closed:
             if (message := self._state.take()) is not None:
-                if (decoded := self._decoded(message)) is not None:
-                    return decoded
+                try:
+                    return message if self._deserialize is None else self._deserialize(message)
+                except DeserializationError as error:
+                    self._settle(message, rejection_of(error))
             elif self._state.is_drained:
                 break
             elif stream.failure is not None:
@@ -368,12 +370,7 @@ class QueueConsumer(Generic[V, K]):
 
     def _settle(self, message: QueueMessage[Any, Any], verdict: Disposition) -> SettlementResult:
         self._open_stream()
-        return self._send_verdict(self._lock_to_settle(message), verdict)
-
-    def _lock_to_settle(self, message: QueueMessage[Any, Any]) -> MessageLock:
-        if not isinstance(message, QueueMessage):
-            raise TypeError(f"expected a QueueMessage of this consumer, not {type(message).__name__}")
-        return self._state.lock_to_settle(message.id)
+        return self._send_verdict(self._state.lock_to_settle(message), verdict)
 
     def _send_verdict(self, lock: MessageLock, verdict: Disposition) -> SettlementResult:
         assert self._stream is not None and self._loop is not None
@@ -384,14 +381,6 @@ class QueueConsumer(Generic[V, K]):
             self._on_change()
         self._stream.wake()
         return result
-
-    def _decoded(self, message: QueueMessage[Any, Any]) -> QueueMessage[V, K] | None:
-        """Apply the deserializers. If they fail, reject the message and return None."""
-        try:
-            return message if self._deserialize is None else self._deserialize(message)
-        except DeserializationError as error:
-            self._settle(message, rejection_of(error))
-            return None
 
     async def _change(self) -> None:
         self._changed.clear()

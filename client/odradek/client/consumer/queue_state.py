@@ -14,7 +14,7 @@ import secrets
 from collections import deque
 from dataclasses import dataclass
 from itertools import islice
-from typing import NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias
 
 from odradek.client.consumer.decoding import decode_consumed
 from odradek.client.consumer.loan import LOAN_MAX, Loan
@@ -103,7 +103,8 @@ class QueueConsumerState:
         self._credit = credit
 
     def take(self) -> QueueMessage | None:
-        self.end_loan()
+        if self.loan.uncounted:
+            self.end_loan()
         if not self._arrived or self.joined is None:  # without a node, another worker may have it by now
             return None
         return self._hand_out()
@@ -119,13 +120,14 @@ class QueueConsumerState:
         self.loan.begin([message for message, _ in islice(self._arrived, LOAN_MAX)])
 
     def end_loan(self) -> None:
-        if self.loan.uncounted:
-            for _ in range(self.loan.end()):
-                self._hand_out()
+        for _ in range(self.loan.end()):
+            self._hand_out()
 
-    def lock_to_settle(self, message_id: int) -> MessageLock:
+    def lock_to_settle(self, message: QueueMessage[Any, Any]) -> MessageLock:
         """Return a message's lock, and raise ValueError the second time. Any thread may call this."""
-        if (lock := self._unsettled.pop(message_id, None)) is None:
+        if not isinstance(message, QueueMessage):
+            raise TypeError(f"expected a QueueMessage of this consumer, not {type(message).__name__}")
+        if (lock := self._unsettled.pop(message.id, None)) is None:
             raise ValueError("this message is settled already, or is from another consumer")
         return lock
 

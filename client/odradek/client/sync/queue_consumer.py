@@ -48,7 +48,7 @@ class _LendingQueueConsumer(queue_consumer.QueueConsumer[Any, Any]):
         self, background: BackgroundLoop, message: QueueMessage[Any, Any], verdict: Disposition
     ) -> None:
         """Settle a message from another thread, without waiting."""
-        background.post(partial(self._send_unless_closed, self._lock_to_settle(message), verdict))
+        background.post(partial(self._send_unless_closed, self._state.lock_to_settle(message), verdict))
 
     def _send_unless_closed(self, lock: MessageLock, verdict: Disposition) -> None:
         if self._is_closed:

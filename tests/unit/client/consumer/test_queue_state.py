@@ -18,7 +18,7 @@ def connect(state, count=0):
 
 def settle(state, message):
     result = asyncio.get_running_loop().create_future()
-    state.settle(state.lock_to_settle(message.id), ACCEPT, result)
+    state.settle(state.lock_to_settle(message), ACCEPT, result)
     return result
 
 
