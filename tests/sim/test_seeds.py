@@ -153,6 +153,17 @@ def test_no_seed_breaks_an_invariant(seeds: int, expected: tuple[str, ...]) -> N
         assert what in told, f"no {what} in {seeds} seeds: the runs test nothing\n{told}"
 
 
+@pytest.mark.ci
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    ("arguments", "expected"),
+    [(("--with", "queue_workers"), "queue tasks run"), (("--sick",), "sick: lanes of worker")],
+)
+def test_the_workers_that_use_the_client_still_run(arguments, expected):
+    """They drive the client's own `QueueConsumerState`, so a change of the client can break them."""
+    assert expected in simulate("1", "--chaos", "3", *arguments)
+
+
 @pytest.mark.long
 @pytest.mark.timeout(1800)
 def test_groups_migrate_and_fence_their_members_under_faults() -> None:

@@ -114,9 +114,8 @@ class _Worker:
         is_done, result = message.delivery_count >= _deliveries(message.value), asyncio.Future()
         if is_done:
             self._load.on_done(message)
-        self._state.settle(
-            message.id, Disposition(pb.OUTCOME_ACCEPT if is_done else pb.OUTCOME_RELEASE), result
-        )
+        verdict = Disposition(pb.OUTCOME_ACCEPT if is_done else pb.OUTCOME_RELEASE)
+        self._state.settle(self._state.lock_to_settle(message), verdict, result)
         if await result is None and is_done:
             self._load.on_accepted(message)
 

@@ -110,6 +110,7 @@ class SleepingWorker:
             self._joined_s = self._joined_s or self._now_s()
             while message := state.take():
                 self._arrived.add(message.value)
-                state.settle(message.id, Disposition(pb.OUTCOME_ACCEPT), asyncio.Future())
+                lock = state.lock_to_settle(message)
+                state.settle(lock, Disposition(pb.OUTCOME_ACCEPT), asyncio.Future())
             for request in state.take_requests(0):
                 await stream.write(request)

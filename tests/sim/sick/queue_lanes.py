@@ -61,7 +61,8 @@ class WorkerLane(Lane):
                     state.on_response(pb.ReceiveResponse.FromString(told) if type(told) is bytes else told)
                     while message := state.take():
                         self.on_received(int(message.value))
-                        state.settle(message.id, Disposition(pb.OUTCOME_ACCEPT), asyncio.Future())
+                        lock = state.lock_to_settle(message)
+                        state.settle(lock, Disposition(pb.OUTCOME_ACCEPT), asyncio.Future())
                     for request in state.take_requests(0):
                         await stream.write(request)
         finally:
