@@ -11,8 +11,7 @@ import io
 import os
 import sys
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from concurrent.futures import CancelledError
-from threading import Thread
+from threading import Semaphore, Thread
 from typing import Any, NamedTuple
 
 from odradek.client.cli.records.columns import InputColumns, InputRecord
@@ -42,10 +41,12 @@ async def feed(
     for name in files or ("-",):
         _check_readable(name)
     loop = asyncio.get_running_loop()
-    waiting: asyncio.Queue[InputBatch | Exception | None] = asyncio.Queue(_BATCHES_WAITING)
+    waiting: asyncio.Queue[InputBatch | Exception | None] = asyncio.Queue()
+    room = Semaphore(_BATCHES_WAITING)
 
     def hand_over(batch: InputBatch | Exception | None) -> None:
-        asyncio.run_coroutine_threadsafe(waiting.put(batch), loop).result()
+        room.acquire()
+        loop.call_soon_threadsafe(waiting.put_nowait, batch)
 
     def tell(count: int) -> None:
         loop.call_soon_threadsafe(on_read, count)
@@ -58,7 +59,7 @@ async def feed(
                 hand_over(None)
             except (OSError, ValueError) as error:
                 hand_over(error)
-        except (RuntimeError, CancelledError):
+        except RuntimeError:
             # The event loop has ended, so the rest of the input is not written.
             return
 
@@ -66,6 +67,7 @@ async def feed(
     while (batch := await waiting.get()) is not None:
         if isinstance(batch, Exception):
             raise batch
+        room.release()
         yield batch
 
 

@@ -1,10 +1,11 @@
 import asyncio
 import os
+import threading
 
 import pytest
 from tests.unit.client.cli.records.splitters import rows_of
 
-from odradek.client.cli.records.columns import InputRecord
+from odradek.client.cli.records.columns import InputColumns, InputRecord
 from odradek.client.cli.records.input_format import InputFormat, lines_with_keys
 from odradek.client.cli.records.input_reader import feed, whole
 
@@ -44,6 +45,26 @@ async def test_what_is_there_is_handed_over_before_more_comes():
         with pytest.raises(StopAsyncIteration):
             await anext(batches)
     os.close(readable)
+
+
+@pytest.mark.filterwarnings("error")
+def test_input_that_comes_after_the_command_has_ended_is_dropped_quietly(tmp_path):
+    has_ended, threads = threading.Event(), []
+
+    def late(read):
+        threads.append(threading.current_thread())
+        yield InputColumns.of_records([InputRecord(b"first")])
+        has_ended.wait()
+        yield InputColumns.of_records([InputRecord(b"second")])
+
+    async def take_one():
+        await anext(feed([str(tmp_path / "a")], late, lambda _: None))
+
+    (tmp_path / "a").touch()
+    asyncio.run(take_one())
+    has_ended.set()
+    threads[0].join(30)
+    assert not threads[0].is_alive()
 
 
 async def test_errors_come_where_the_records_were_wanted(tmp_path):
