@@ -176,6 +176,18 @@ class FetchBuffer:
             progress.fetched = progress.position
         return dropped
 
+    def truncate(self, progress: TopicPartitionState, offset: int) -> int:
+        """Discard the buffered records of a partition from `offset` on, and return their number. Call `move` next."""
+        for chunk in self._chunks:
+            if chunk.progress is progress:
+                chunk.records = [one for one in chunk.records[chunk.next :] if one.offset < offset]
+                chunk.next = 0
+        self._chunks = deque(chunk for chunk in self._chunks if chunk.left)
+        self.size_bytes = sum(chunk.size_bytes for chunk in self._chunks)
+        dropped = self._count - sum(chunk.left for chunk in self._chunks)
+        self._count -= dropped
+        return dropped
+
     def move(self, progress: TopicPartitionState, offset: int) -> None:
         """Apply an offset reset: new records begin at `offset`, and those already buffered are handed out first."""
         progress.fetched, progress.gap = offset, _NO_GAP

@@ -446,8 +446,7 @@ class ConsumerState:
 
     def _rewind(self, progress: TopicPartitionState, offset: int) -> None:
         """Forget what was read from `offset` on, because other records will get those offsets."""
-        if offset < progress.position:
-            self._credit_due += self._buffer.drop(progress)
+        self._credit_due += self._buffer.truncate(progress, offset)
         if progress.acknowledged is not None:
             progress.acknowledged = min(progress.acknowledged, offset)
         if progress in self._handed:

@@ -484,6 +484,21 @@ def test_offsets_that_were_truncated_are_acknowledged_anew():
     assert told(state, 2000) == ["acknowledge 0:2"]
 
 
+@pytest.mark.parametrize(("end", "left"), [(0, []), (2, []), (3, [2]), (4, [2, 3]), (6, [2, 3, 4, 5])])
+def test_buffered_records_that_were_truncated_are_neither_handed_out_nor_committed(end, left):
+    state = member(
+        assigned((0, 0), (1, 0)), records(0, range(4)), records(0, range(4, 9)), records(1, [70]), credit=10
+    )
+    assert take(state, 2) == [0, 1]
+    state.on_response(reset(0, end))
+    state.on_response(records(0, range(end, 12)))
+    assert take(state, len(left) + 1) == [*left, 70]
+    state.acknowledge_handed(0)
+    assert state.progress(T0).acknowledged == end
+    assert take(state) == list(range(end, 12))
+    assert sum(request.credit for request in state.take_requests(0)) == 10 + 12 - end
+
+
 def test_the_next_stream_does_not_go_back_before_a_reset():
     state = member(assigned((0, 3)), records(0, [3, 4]), reset(0, 20), offset_reset="latest")
     state.on_disconnected()
