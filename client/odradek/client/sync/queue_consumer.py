@@ -31,18 +31,18 @@ class _LendingQueueConsumer(queue_consumer.QueueConsumer[Any, Any]):
         self.interrupted: list[QueueMessage] = []
         """Messages that were taken, and did not reach the program because a signal handler raised."""
 
-    async def receive_and_lend(self, deadline_ms: int | None) -> QueueMessage[Any, Any] | None:
+    async def receive_and_lend(self, taken: list[QueueMessage], deadline_ms: int | None) -> None:
+        """Add the next message to `taken`, where a thread that is interrupted finds it to put it back."""
         self._open_stream()
         if self.interrupted:
-            return self.interrupted.pop()
-        message = await self.receive(None if deadline_ms is None else deadline_ms - steady_ms())
-        if message is not None:
+            taken.append(self.interrupted.pop())
+        elif message := await self.receive(None if deadline_ms is None else deadline_ms - steady_ms()):
+            taken.append(message)
             self._state.lend()
-        return message
 
-    def put_back(self, message: QueueMessage) -> None:
+    def put_back(self, taken: list[QueueMessage]) -> None:
         self._state.end_loan()
-        self.interrupted.append(message)
+        self.interrupted += taken
 
     def post_verdict(
         self, background: BackgroundLoop, message: QueueMessage[Any, Any], verdict: Disposition
@@ -96,7 +96,7 @@ class QueueConsumer(BlockingClient[_LendingQueueConsumer], Generic[V, K]):
                 message: QueueMessage[Any, Any] | None = lent
                 break
             else:
-                message = background.run(partial(client.receive_and_lend, deadline_ms))
+                message = self._receive_and_borrow(background, deadline_ms)
             if message is None or client.deserializer is None:
                 return message
             try:
@@ -104,8 +104,17 @@ class QueueConsumer(BlockingClient[_LendingQueueConsumer], Generic[V, K]):
             except DeserializationError as error:
                 client.post_verdict(background, message, queue_consumer.rejection_of(error))
             except BaseException:  # of a signal handler
-                background.run(partial(client.put_back, message))
+                background.run(partial(client.put_back, [message]))
                 raise
+
+    def _receive_and_borrow(self, background: BackgroundLoop, deadline_ms: int | None) -> QueueMessage | None:
+        taken: list[QueueMessage] = []
+        try:
+            background.run(partial(self._client.receive_and_lend, taken, deadline_ms))
+        except BaseException:
+            background.run(partial(self._client.put_back, taken))
+            raise
+        return taken[0] if taken else None
 
     @wraps(queue_consumer.QueueConsumer.accept_nowait)
     def accept_nowait(self, message: QueueMessage[Any, Any]) -> None:

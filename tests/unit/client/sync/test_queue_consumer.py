@@ -65,6 +65,21 @@ def test_a_signal_handler_that_raises_in_a_deserializer_makes_no_dead_letter(bro
     assert values == list(range(100))
 
 
+@pytest.mark.parametrize("credit", [1, 100])
+def test_the_message_of_an_interrupted_call_comes_next(broker, monkeypatch, credit):
+    def interrupted(background, function):
+        monkeypatch.undo()
+        background.run(function)
+        raise KeyboardInterrupt
+
+    with broker.queue_consumer("jobs", credit=credit) as consumer:
+        monkeypatch.setattr(BackgroundLoop, "run", interrupted)
+        with pytest.raises(KeyboardInterrupt):
+            next(consumer)
+        message = consumer.receive(timeout_ms=5000)
+        assert message is not None and (message.value, message.delivery_count) == (b"0", 1)
+
+
 @pytest.mark.ci
 def test_threads_get_each_message_once_and_stop_ends_them(broker):
     def work(_):
