@@ -34,6 +34,8 @@ class _Taken:
     """Holds the records or the rebalance callback from one poll, to put back if the calling thread is interrupted."""
 
     records: list[ConsumerRecord[Any, Any]] = field(default_factory=list)
+    raw: Sequence[ConsumerRecord[Any, Any]] = ()
+    """The records before deserializing, if they are known. These need not be fetched again."""
     callback: Callable[[], object] | None = None
     lent: Iterator[ConsumerRecord] = _NOTHING
 
@@ -92,7 +94,7 @@ class _PolledConsumer(consumer.Consumer[Any, Any]):
         self._holder = thread
 
     def put_back(self, taken: _Taken) -> None:
-        self._state.put_back(taken.records)
+        self._state.put_back(taken.records, taken.raw)
         self._due = self._due or taken.callback
         self._on_change()
 
@@ -138,7 +140,7 @@ class Consumer(BlockingClient[_PolledConsumer], Generic[V, K]):
             raise
         except BaseException:  # of a signal handler
             client.borrower.lent = _NOTHING  # this record comes first
-            background.loop.call_soon_threadsafe(client.put_back, _Taken([record]))
+            background.loop.call_soon_threadsafe(client.put_back, _Taken([record], raw=[record]))
             raise
 
     def _next_and_borrow(self) -> ConsumerRecord[V, K]:

@@ -31,7 +31,15 @@ class ThreadDeserializer(Generic[T]):
             except DeserializationError as error:
                 if error.__cause__ is None or threading.current_thread() is not threading.main_thread():
                     raise
+                # A signal handler may have raised it. None runs in the background thread.
+                if background.run(partial(self._fails, record)):
+                    raise  # the second error may only say that the deserializer is bound to its thread
                 cause = error.__cause__
-            # A signal handler may have raised it. None runs in the background thread, so only a bad record fails there.
-            background.run(partial(self._deserialize, record))
             raise cause
+
+    def _fails(self, record: T) -> bool:
+        try:
+            self._deserialize(record)
+        except DeserializationError:
+            return True
+        return False

@@ -1,12 +1,13 @@
 import itertools
+import sqlite3
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import closing, suppress
 
 import pytest
 from tests.support.waiting import wait_until
 
-from odradek.client import DeserializationError, json_deserializer
+from odradek.client import DeserializationError, OutputRecord, json_deserializer
 from odradek.client.sync.background import BackgroundLoop
 
 
@@ -161,6 +162,35 @@ def test_a_signal_handler_that_raises_in_a_deserializer_costs_no_record(broker, 
             with suppress(interrupt):
                 values.append(next(consumer).value)
     assert values == list(range(100))
+
+
+def test_an_interrupted_deserializer_does_not_spoil_the_transaction_of_earlier_records(broker):
+    pending = {b"3"}
+
+    def deserialize(data):
+        if data in pending:
+            pending.remove(data)
+            raise KeyboardInterrupt
+        return int(data)
+
+    with broker.consumer("t", group_id="g", exactly_once=True, value_deserializer=deserialize) as consumer:
+        with pytest.raises(KeyboardInterrupt):
+            list(consumer)
+        assert consumer.transact([OutputRecord("t", b"100")])
+        assert next(consumer).value == 3
+
+
+def test_a_bad_record_is_reported_with_the_error_of_the_loops_thread(broker):
+    with closing(sqlite3.connect(":memory:")) as database:  # no other thread may use it
+
+        def deserialize(data):
+            return database.execute("select 1").fetchone()[0] / int(data)
+
+        with broker.consumer("t", value_deserializer=deserialize) as consumer:
+            with pytest.raises(DeserializationError, match="ZeroDivisionError") as raised:
+                next(consumer)
+            assert isinstance(raised.value.__cause__, ZeroDivisionError)
+            assert next(consumer).value == 1
 
 
 def test_a_loop_gets_the_record_of_an_interrupted_read_before_those_that_were_lent(broker, monkeypatch):
