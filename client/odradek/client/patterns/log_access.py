@@ -159,6 +159,8 @@ class Cluster:
                 await result_of(ours(partitions))
 
             settings["on_revoked"] = both
+        if "min_credit" in self._consumer:  # that of a pattern is only a default
+            settings["min_credit"] = self._consumer["min_credit"]
         # An explicit rebalance timeout turns off the consumer's shorter wait, which would cut off running handlers.
         chosen = {
             "rebalance_timeout_ms": REBALANCE_TIMEOUT_MS,

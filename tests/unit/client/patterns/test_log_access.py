@@ -54,3 +54,9 @@ async def test_on_revoked_of_a_pattern_does_not_replace_that_of_the_program(deaf
     reader = Cluster(deaf, consumer={"on_revoked": told.append}).reader(topics=["t"], on_revoked=told.append)
     await reader._callbacks["revoked"](())
     assert told == [(), ()]
+
+
+def test_min_credit_of_the_program_replaces_that_of_a_pattern(deaf):
+    assert Cluster(deaf).reader(topics=["t"], min_credit=2)._config.min_credit == 2
+    cluster = Cluster(deaf, consumer={"min_credit": 500})
+    assert cluster.reader(topics=["t"], min_credit=2)._config.min_credit == 500
