@@ -57,7 +57,7 @@ async def feed(
                 for name in files or ("-",):
                     _read_one(name, cut, tell, hand_over)
                 hand_over(None)
-            except (OSError, ValueError) as error:
+            except Exception as error:  # also an unforeseen one, or `feed` would wait forever
                 hand_over(error)
         except RuntimeError:
             # The event loop has ended, so the rest of the input is not written.

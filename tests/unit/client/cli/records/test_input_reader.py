@@ -77,3 +77,13 @@ async def test_errors_come_where_the_records_were_wanted(tmp_path):
         await anext(batches)
     with pytest.raises(ValueError, match="line 1"):
         await _values([str(tmp_path / "a")], InputFormat("%p %s\\n").records)
+
+
+@pytest.mark.parametrize("kind", [MemoryError, RecursionError])
+async def test_any_error_of_the_reading_thread_ends_the_input(tmp_path, kind):
+    def failing(read):
+        raise kind
+
+    (tmp_path / "a").touch()
+    with pytest.raises(kind):
+        await asyncio.wait_for(_values([str(tmp_path / "a")], failing), 5)
