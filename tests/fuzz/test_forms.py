@@ -74,7 +74,7 @@ PLANTED = {
     "heap-buffer-overflow": (_COPY, _COPY.removesuffix(")") + " + 2)[:size]"),
     "runtime error: shift exponent": ("(raw >> 1 & _INT64_MAX)", "(raw >> 65 & _INT64_MAX)"),
     "OverflowError": ("return (a + _INT64_MIN) + (b + _INT64_MIN)", "return a + b"),
-    "_run differs": ("if bits - shift <= 7 and byte >> (bits - shift):", "if shift > 63:"),
+    "_run differs": ("if bits_left <= 7 and byte >> bits_left:", "if shift > 63:"),
     "leaks or loses: {'memory'": (_COPY, _with_call("Py_IncRef")),
     # An object that is freed too early shows as a crash or as another result.
     "FINDING": (_COPY, _with_call("Py_DecRef")),
