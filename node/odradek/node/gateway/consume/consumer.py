@@ -110,6 +110,7 @@ class StreamConsumer:
         self._write = self._delivery.write
         self._is_asleep = False
         self._watching: asyncio.Task[None] | None = None
+        """Looks for stalls. It runs only in a cluster with tiered topics, because it wakes an idle stream."""
 
     @property
     def is_static_member(self) -> bool:
@@ -214,8 +215,6 @@ class StreamConsumer:
         Call `close` afterwards. `waking` limits how many of the node's consumers wake in one event loop iteration.
         """
         self._waking = waking
-        stalls = StallWatch(self._controller, self._progress, self._is_waiting, self._tell)
-        self._watching = self._loop.create_task(stalls.run())
         await run(self._check_access())
         await run(self._new_partitions.note_first_topics())
         if self.subscription.assigned:
@@ -299,6 +298,9 @@ class StreamConsumer:
         if self._outbox:
             await self._write(self._outbox.popleft())
         else:
+            if self._watching is None and self._controller.image.tiers:
+                stalls = StallWatch(self._controller, self._progress, self._is_waiting, self._tell)
+                self._watching = self._loop.create_task(stalls.run())
             self._is_asleep = True
             await self._awake.wait()
             self._is_asleep = False
