@@ -316,7 +316,8 @@ class QueueConsumer(Generic[V, K]):
             self._state.is_wanted = True
             stream.wake()
         while not self._is_closed:
-            if (message := self._state.take()) is not None:
+            message: QueueMessage[Any, Any] | None = self._state.take()
+            if message is not None:
                 try:
                     return message if self._deserialize is None else self._deserialize(message)
                 except DeserializationError as error:
