@@ -75,7 +75,7 @@ class TopicPartitionState:
             return offset
         out_of_range, chosen = self.reset
         is_deleted = 0 <= offset <= out_of_range < chosen
-        is_truncated = max(chosen, self.fetched) < offset <= out_of_range
+        is_truncated = max(chosen, self.position) < offset <= out_of_range
         return chosen if is_deleted or is_truncated else offset
 
     def skip_to(self, offset: int) -> None:

@@ -499,6 +499,18 @@ def test_buffered_records_that_were_truncated_are_neither_handed_out_nor_committ
     assert sum(request.credit for request in state.take_requests(0)) == 10 + 12 - end
 
 
+def test_a_late_acknowledgement_of_a_truncated_record_commits_no_unseen_successor():
+    state = member(assigned((0, 7)), records(0, [7, 8]), auto_commit=False)
+    (old,) = state.take()
+    state.on_response(reset(0, 2))
+    state.on_response(records(0, range(2, 12)))
+    assert take(state, 2) == [2, 3]
+    state.acknowledge(old, 0)
+    assert state.progress(T0).acknowledged == 2
+    state.acknowledge(state.take()[0], 0)
+    assert state.progress(T0).acknowledged == 5
+
+
 def test_the_next_stream_does_not_go_back_before_a_reset():
     state = member(assigned((0, 3)), records(0, [3, 4]), reset(0, 20), offset_reset="latest")
     state.on_disconnected()
