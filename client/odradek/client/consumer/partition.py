@@ -168,24 +168,23 @@ class FetchBuffer:
 
     def drop(self, progress: TopicPartitionState) -> int:
         """Discard the buffered records of a partition, and return their number."""
-        dropped = sum(chunk.left for chunk in self._chunks if chunk.progress is progress)
+        dropped = self.truncate(progress, 0)
         if dropped:
-            self._chunks = deque(chunk for chunk in self._chunks if chunk.progress is not progress)
-            self._count -= dropped
-            self.size_bytes = sum(chunk.size_bytes for chunk in self._chunks)
             progress.fetched = progress.position
         return dropped
 
     def truncate(self, progress: TopicPartitionState, offset: int) -> int:
-        """Discard the buffered records of a partition from `offset` on, and return their number. Call `move` next."""
+        """Discard the buffered records of a partition from `offset` on, and count them. The caller sets `fetched`."""
+        dropped = 0
         for chunk in self._chunks:
             if chunk.progress is progress:
-                chunk.records = [one for one in chunk.records[chunk.next :] if one.offset < offset]
-                chunk.next = 0
-        self._chunks = deque(chunk for chunk in self._chunks if chunk.left)
-        self.size_bytes = sum(chunk.size_bytes for chunk in self._chunks)
-        dropped = self._count - sum(chunk.left for chunk in self._chunks)
-        self._count -= dropped
+                kept = [one for one in chunk.records[chunk.next :] if one.offset < offset]
+                dropped += chunk.left - len(kept)
+                chunk.records, chunk.next = kept, 0
+        if dropped:
+            self._chunks = deque(chunk for chunk in self._chunks if chunk.left)
+            self._count -= dropped
+            self.size_bytes = sum(chunk.size_bytes for chunk in self._chunks)
         return dropped
 
     def move(self, progress: TopicPartitionState, offset: int) -> None:
